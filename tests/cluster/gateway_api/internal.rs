@@ -126,3 +126,55 @@ fn other_values_expose_neither_gateway() {
     );
     assert!(!is_served(shared, "blog"));
 }
+
+#[test]
+#[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
+fn own_annotations_never_give_a_gateway_a_public_load_balancer() {
+    let plane = plane_with_values(HTTP_KINDS, values_of_the_guide());
+    let limit = r#"{"spec":{"loadBalancerSourceRanges":["10.0.0.0/8","192.0.2.0/24"]}}"#;
+    let patch = ["-n=portcullis", "patch", "service/portcullis", "-p", limit];
+    plane.kubectl_with(&patch, "");
+    let (_replica, _) = start(&plane, [127, 81, 1, 3]);
+
+    let service = "?labelSelector=pool=office";
+    let expect = |path, value| plane.expect("portcullis", "service", service, path, value);
+    let annotate = |annotations: &str| {
+        let metadata = format!("staff, annotations: {{{annotations}}}");
+        let spec = format!(
+            "gatewayClassName: portcullis, infrastructure: {{labels: {{pool: office}}}}, \
+             listeners: [{HTTP}]"
+        );
+        plane.apply(&object("Gateway", &metadata, &spec));
+    };
+    let (kind, ranges) = (
+        "items/0/spec/type",
+        "items/0/spec/loadBalancerSourceRanges/*",
+    );
+    let prefix = "service.beta.kubernetes.io";
+
+    annotate(&format!(
+        "{prefix}/aws-load-balancer-scheme: internal, {prefix}/aws-load-balancer-type: external, \
+         argocd.argoproj.io/tracking-id: shop"
+    ));
+    expect(ranges, "10.0.0.0/8 192.0.2.0/24");
+    let copied = "items/0/metadata/annotations";
+    let copied = plane.fields("portcullis", "service", service, copied);
+    assert!(copied.contains("aws-load-balancer-scheme"), "{copied}");
+    assert!(copied.contains("aws-load-balancer-type"), "{copied}");
+    assert!(!copied.contains("argocd"), "{copied}");
+
+    annotate(&format!(
+        "{prefix}/load-balancer-source-ranges: '10.1.0.0/16, 192.0.0.0/16, 203.0.113.0/24'"
+    ));
+    expect(ranges, "10.1.0.0/16 192.0.2.0/24");
+    annotate(&format!(
+        "{prefix}/load-balancer-source-ranges: 203.0.113.0/24"
+    ));
+    expect(kind, "ClusterIP");
+
+    for name in ["LoadBalancer", "NodePort", "ClusterIP"] {
+        annotate(&format!("networking.istio.io/service-type: {name}"));
+        expect(kind, name);
+    }
+    plane.expect("default", "gateway", "staff", PROGRAMMED, "Programmed");
+}

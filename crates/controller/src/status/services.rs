@@ -21,6 +21,10 @@ use portcullis_kube::Collection;
 use portcullis_settings::Settings;
 use portcullis_settings::gateway_addresses::GatewayAddresses;
 use portcullis_store::gateways::SERVICE_LABEL;
+use portcullis_store::objects::Gateway;
+use portcullis_store::objects::gateway::load_balancer::{
+    SERVICE_TYPE, SOURCE_RANGES, is_internal, source_ranges,
+};
 use tokio::time::{Instant, timeout};
 
 use super::addresses::{PublishedAddress, service_addresses};
@@ -348,7 +352,9 @@ fn desired(
 ) -> Service {
     let gateway = &service.gateway;
     let mut labels = gateway.service_labels.clone();
-    let mut annotations = gateway.service_annotations.clone();
+    let mut annotations = gateway.load_balancer_annotations();
+    let template_spec = template.spec.clone().unwrap_or_default();
+    let exposure = take_exposure(gateway, &mut annotations, &template_spec);
     labels.insert(
         SERVICE_LABEL.into(),
         template.metadata.name.clone().unwrap_or_default(),
@@ -371,21 +377,58 @@ fn desired(
         ports.extend(desired_port(protocol, number, observed, taken));
     }
 
-    let template = template.spec.clone().unwrap_or_default();
     let spec = ServiceSpec {
-        type_: Some("LoadBalancer".into()),
         ports: Some(ports),
-        load_balancer_ip: gateway.requested_addresses().next().map(str::to_owned),
-        selector: template.selector,
-        external_traffic_policy: template.external_traffic_policy,
-        ip_family_policy: template.ip_family_policy,
-        load_balancer_class: template.load_balancer_class,
-        load_balancer_source_ranges: template.load_balancer_source_ranges,
-        ..ServiceSpec::default()
+        selector: template_spec.selector,
+        ip_family_policy: template_spec.ip_family_policy,
+        ..exposure
     };
     Service {
         metadata,
         spec: Some(spec),
         status: None,
+    }
+}
+
+/// Returns the fields of a Gateway's Service that decide who can reach it. The annotation with the
+/// source ranges becomes a field, because Kubernetes would ignore it in favor of the template's.
+fn take_exposure(
+    gateway: &Gateway,
+    annotations: &mut BTreeMap<String, String>,
+    template: &ServiceSpec,
+) -> ServiceSpec {
+    let of_type = |name: &str| ServiceSpec {
+        type_: Some(name.into()),
+        ..ServiceSpec::default()
+    };
+
+    // A Gateway can narrow the operator's ranges, but not widen them.
+    let mut ranges = template.load_balancer_source_ranges.clone();
+    if let Some(requested) = annotations.remove(SOURCE_RANGES)
+        && is_internal(SOURCE_RANGES, &requested)
+    {
+        let allowed = source_ranges(&requested, &ranges.unwrap_or_default());
+
+        // A load balancer without ranges would allow all clients instead of none.
+        if allowed.is_empty() {
+            return of_type("ClusterIP");
+        }
+        ranges = Some(allowed);
+    }
+
+    let external_traffic_policy = template.external_traffic_policy.clone();
+    match annotations.get(SERVICE_TYPE) {
+        Some(name) if name == "NodePort" => ServiceSpec {
+            external_traffic_policy,
+            ..of_type(name)
+        },
+        Some(name) if is_internal(SERVICE_TYPE, name) => of_type("ClusterIP"),
+        _ => ServiceSpec {
+            external_traffic_policy,
+            load_balancer_ip: gateway.requested_addresses().next().map(str::to_owned),
+            load_balancer_class: template.load_balancer_class.clone(),
+            load_balancer_source_ranges: ranges,
+            ..of_type("LoadBalancer")
+        },
     }
 }

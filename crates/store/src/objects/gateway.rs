@@ -1,6 +1,7 @@
 //! Decoding of GatewayClasses, Gateways and ListenerSets.
 
 mod covering;
+pub mod load_balancer;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

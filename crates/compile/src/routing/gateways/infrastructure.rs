@@ -1,8 +1,9 @@
-//! Checks `spec.infrastructure` of a Gateway that has no Service of its own.
+//! Checks which load balancer a Gateway describes, if it has no Service of its own.
 //!
-//! A Gateway uses these labels and annotations to request an internal load balancer or an address
-//! pool. Each provider has its own keys, so any entry counts as such a request unless it is known
-//! to be purely descriptive.
+//! A Gateway uses the labels and annotations in `spec.infrastructure` to request an internal load
+//! balancer or an address pool. Each provider has its own keys, so any entry counts as such a request
+//! unless it is known to be purely descriptive. Among the Gateway's own annotations, only known
+//! requests count.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,6 +11,7 @@ use std::fmt;
 use portcullis_base::diagnostics::{Effect, Reason, quoted};
 use portcullis_settings::Settings;
 use portcullis_settings::gateway_addresses::GatewayAddresses;
+use portcullis_store::objects::gateway::load_balancer::is_internal;
 use portcullis_store::objects::{Gateway, Metadata};
 use portcullis_store::{Changes, Store};
 
@@ -58,13 +60,25 @@ impl Infrastructure {
     /// Checks a Gateway that gets an address from `gateway-addresses`. The operator has listed
     /// those for Gateways, but some of them can be public.
     fn on_own_address(gateway: &Gateway) -> Self {
-        let has_address = gateway.requested_addresses().next().is_some();
-        match missing_entries(gateway, None).first() {
-            Some(entry) if !has_address => Self::Ignored(format!(
+        if gateway.requested_addresses().next().is_some() {
+            return Self::AsRequested;
+        }
+
+        let missing = missing_entries(gateway, None);
+        if let Some(entry) = missing.iter().find(|entry| entry.is_internal()) {
+            return Self::unavailable(format!(
+                "{entry} requests an internal load balancer, so the Gateway is not served on a free \
+                 address of gateway-addresses, which could be public. Name its address in \
+                 spec.addresses."
+            ));
+        }
+
+        match missing.first() {
+            Some(entry) => Self::Ignored(format!(
                 "{entry} has no effect, and the Gateway gets any free address of \
                  gateway-addresses. If it is internal, name its address in spec.addresses."
             )),
-            _ => Self::AsRequested,
+            None => Self::AsRequested,
         }
     }
 
@@ -73,14 +87,11 @@ impl Infrastructure {
     fn on_shared_address(gateway: &Gateway, shared: Option<&Metadata>) -> Self {
         let missing = missing_entries(gateway, shared);
         if let Some(entry) = missing.iter().find(|entry| !entry.is_descriptive()) {
-            let message = format!(
+            return Self::unavailable(format!(
                 "{entry} could request an internal load balancer, so the Gateway is not served on \
                  the address of Ingresses. To give it its own, {USE_SERVICES}. To share the \
                  address, remove the entry, or add it to the Service of the controller."
-            );
-            return Self::Unavailable(
-                GatewayProblem::new(Reason::AddressNotUsable, message).with_effect(Effect::Ignored),
-            );
+            ));
         }
 
         match missing.first() {
@@ -90,6 +101,11 @@ impl Infrastructure {
             )),
             None => Self::AsRequested,
         }
+    }
+
+    fn unavailable(message: String) -> Self {
+        let problem = GatewayProblem::new(Reason::AddressNotUsable, message);
+        Self::Unavailable(problem.with_effect(Effect::Ignored))
     }
 }
 
@@ -101,41 +117,52 @@ pub(crate) fn has_new_shared_service(changes: &Changes, settings: &Settings) -> 
     settings.gateway_addresses == GatewayAddresses::Shared && changes.mesh_services.contains(shared)
 }
 
-/// The key of an entry in `spec.infrastructure`.
-enum InfrastructureKey<'a> {
-    Annotation(&'a str),
+/// A label or annotation that a Gateway wants on its Service.
+enum ServiceEntry<'a> {
+    /// A key and value in `spec.infrastructure.annotations`.
+    Annotation(&'a str, &'a str),
+    /// A key in `spec.infrastructure.labels`.
     Label(&'a str),
+    /// A key in `metadata.annotations` that requests an internal load balancer.
+    OwnAnnotation(&'a str),
 }
 
-impl InfrastructureKey<'_> {
+impl ServiceEntry<'_> {
     fn is_descriptive(&self) -> bool {
         match self {
             // Kubernetes leaves annotations without a prefix to users. An address pool can select
             // Services by any label.
-            Self::Annotation(key) if !key.contains(['/', '.']) => true,
-            Self::Annotation(key) | Self::Label(key) => DESCRIPTIVE_PREFIXES
+            Self::Annotation(key, _) if !key.contains(['/', '.']) => true,
+            Self::Annotation(key, _) | Self::Label(key) => DESCRIPTIVE_PREFIXES
                 .iter()
                 .any(|prefix| key.starts_with(prefix)),
+            Self::OwnAnnotation(_) => false,
+        }
+    }
+
+    /// Returns whether the entry is known to request an internal load balancer.
+    fn is_internal(&self) -> bool {
+        match self {
+            Self::Annotation(key, value) => is_internal(key, value),
+            Self::Label(_) => false,
+            Self::OwnAnnotation(_) => true,
         }
     }
 }
 
-impl fmt::Display for InfrastructureKey<'_> {
+impl fmt::Display for ServiceEntry<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Annotation(key) => {
-                write!(f, "{} in spec.infrastructure.annotations", quoted(key))
-            }
-            Self::Label(key) => write!(f, "{} in spec.infrastructure.labels", quoted(key)),
-        }
+        let (key, field) = match self {
+            Self::Annotation(key, _) => (key, "spec.infrastructure.annotations"),
+            Self::Label(key) => (key, "spec.infrastructure.labels"),
+            Self::OwnAnnotation(key) => (key, "metadata.annotations"),
+        };
+        write!(f, "{} in {field}", quoted(key))
     }
 }
 
 /// Returns the Gateway's labels and annotations that `service` lacks, or has with another value.
-fn missing_entries<'a>(
-    gateway: &'a Gateway,
-    service: Option<&Metadata>,
-) -> Vec<InfrastructureKey<'a>> {
+fn missing_entries<'a>(gateway: &'a Gateway, service: Option<&Metadata>) -> Vec<ServiceEntry<'a>> {
     let none = BTreeMap::new();
     let annotations = service.map_or(&none, |service| &service.annotations);
     let labels = service.map_or(&none, |service| &service.labels);
@@ -143,12 +170,17 @@ fn missing_entries<'a>(
     let mut missing = Vec::new();
     for (key, value) in &gateway.service_annotations {
         if annotations.get(key) != Some(value) {
-            missing.push(InfrastructureKey::Annotation(key));
+            missing.push(ServiceEntry::Annotation(key, value));
         }
     }
     for (key, value) in &gateway.service_labels {
         if labels.get(key) != Some(value) {
-            missing.push(InfrastructureKey::Label(key));
+            missing.push(ServiceEntry::Label(key));
+        }
+    }
+    for (key, value) in gateway.own_internal_annotations() {
+        if annotations.get(key) != Some(value) {
+            missing.push(ServiceEntry::OwnAnnotation(key));
         }
     }
     missing
