@@ -1,16 +1,16 @@
 //! Decides on an Ingress that is about to be created or updated.
 //!
-//! The webhook denies invalid values, paths that another Ingress owns, and hosts whose other paths
-//! would become regular expressions. It does so only for new problems: an update that leaves old
-//! ones unchanged, or fixes some of them, is allowed. Everything else, such as a missing Secret, is
-//! a warning.
+//! It runs a trial compile, and [`denial`] decides which of the new problems deny the Ingress. An
+//! update that leaves old ones unchanged, or fixes some of them, is allowed. Everything else, such as
+//! a missing Secret, is a warning.
 
+mod denial;
 mod secrets;
 
 use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Repair, Severity};
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Repair, Severity};
 use portcullis_compile::{Compiled, compile, is_served};
 use portcullis_settings::Settings;
 use portcullis_store::annotations::AnnotationOptions;
@@ -25,16 +25,6 @@ use portcullis_store::{Changes, Store, shared_variables};
 use super::Review;
 
 const API_VERSION: &str = "networking.k8s.io/v1";
-/// Reasons that deny the Ingress even if the diagnostic is about another object.
-const CONFLICTS: [Reason; 2] = [Reason::PathConflict, Reason::InvalidPattern];
-/// The compiler's reasons for invalid values. Decoder errors always deny.
-const INVALID: [Reason; 5] = [
-    Reason::OverBudget,
-    Reason::InvalidAnnotation,
-    Reason::InvalidHost,
-    Reason::InvalidPath,
-    Reason::InvalidSecretName,
-];
 
 /// The result of a review. The default allows the object without warnings.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -143,11 +133,7 @@ fn judge_ingress(
     let next = store.with_candidate(routes, compile_candidate);
 
     // Only new problems cause a denial, so that an Ingress with old ones can still be updated.
-    let introduced = next.report.new_since(&compiled.report);
-    let invalid = introduced
-        .iter()
-        .copied()
-        .filter(|diagnostic| denies(diagnostic, &about));
+    let invalid = denial::new_errors(&compiled.report, &next.report, &about);
     // The decoder's errors do not appear in the compile report, so they are compared with those of
     // the stored version (`decoding_before`) to find the new ones.
     let undecodable = decoding.iter().filter(|diagnostic| {
@@ -156,7 +142,7 @@ fn judge_ingress(
                 .iter()
                 .any(|old| old.is_same_mistake(diagnostic))
     });
-    let refused: Vec<&Diagnostic> = invalid.chain(undecodable).collect();
+    let refused: Vec<&Diagnostic> = invalid.into_iter().chain(undecodable).collect();
 
     // All other problems of this Ingress are warnings, whether they are old or new.
     let warned = decoding
@@ -190,16 +176,6 @@ fn warnings(diagnostics: Vec<&Diagnostic>, about: &ObjectRef) -> Vec<String> {
         }
     }
     warnings
-}
-
-/// Returns whether a new compiler diagnostic denies `ingress`.
-fn denies(diagnostic: &Diagnostic, ingress: &ObjectRef) -> bool {
-    if CONFLICTS.contains(&diagnostic.reason) {
-        return true;
-    }
-    diagnostic.object.as_ref() == Some(ingress)
-        && diagnostic.severity == Severity::Error
-        && INVALID.contains(&diagnostic.reason)
 }
 
 pub(super) fn distinct(mut diagnostics: Vec<&Diagnostic>) -> impl Iterator<Item = &Diagnostic> {

@@ -210,6 +210,108 @@ fn invalid_values_are_denied() {
     );
 }
 
+/// Returns the stored Ingress `old` with these annotations.
+fn annotated(annotations: &[(&str, &str)]) -> Value {
+    let mut edited = ingress("old", "a.example.com", "/old", "2026-01-01T00:00:00Z");
+    for (name, value) in annotations {
+        edited["metadata"]["annotations"][format!("nginx.ingress.kubernetes.io/{name}")] =
+            json!(value);
+    }
+    edited
+}
+
+#[test]
+fn an_edit_that_closes_its_own_routes_is_denied() {
+    let mut world = World::new();
+    let empty = json!({ "metadata": { "namespace": "shop", "name": "empty" } });
+    world.apply("v1", "Secret", &empty);
+
+    let mut admitted = Vec::new();
+    for annotations in [
+        &[("configuration-snippet", "more_set_headers \"X-Team: shop\"")][..],
+        &[("server-snippet", "content_by_lua_block { ngx.exit(403) }")],
+        &[("whitelist-source-ranges", "10.0.0.0/8")],
+        &[("ip-whitelist", "10.0.0.0/8")],
+        &[("auth-type", "basic"), ("auth-secret", "empty")],
+        &[("auth-tls-secret", "shop/empty")],
+        &[("auth-tls-match-cn", "CN=ann")],
+    ] {
+        let decision = world.judge(Some(&annotated(&[])), &annotated(annotations));
+        if !decision.refusals.concat().contains("Requests get") {
+            admitted.push((annotations, decision));
+        }
+    }
+    assert!(admitted.is_empty(), "{admitted:#?}");
+}
+
+#[test]
+fn routes_that_wait_for_another_object_are_allowed() {
+    let backend = |service: Value| {
+        let mut edited = annotated(&[]);
+        edited["spec"]["rules"][0]["http"]["paths"][0]["backend"]["service"] = service;
+        edited
+    };
+    let mut world = World::new();
+    for edited in [
+        annotated(&[("auth-type", "basic"), ("auth-secret", "late")]),
+        annotated(&[("auth-tls-secret", "shop/late")]),
+        annotated(&[("proxy-ssl-secret", "shop/late")]),
+        annotated(&[("custom-headers", "shop/late")]),
+        annotated(&[("auth-url", "http://late.shop.svc.cluster.local/")]),
+        annotated(&[("auth-url", "https://$host/oauth2/auth")]),
+        annotated(&[("auth-url", "https://$host/old/auth")]),
+        backend(json!({ "name": "late", "port": { "number": 80 } })),
+        backend(json!({ "name": "web", "port": { "number": 8080 } })),
+    ] {
+        let decision = world.judge(Some(&annotated(&[])), &edited);
+        assert_eq!(decision.refusals, [""; 0], "{edited}");
+        assert!(decision.warnings.len() > 1, "{edited}: {decision:?}");
+    }
+}
+
+#[test]
+fn a_closed_ingress_can_be_edited_and_repaired_in_steps() {
+    let snippet = |text| ("configuration-snippet", text);
+    let mistakes = snippet("first_mistake on; second_mistake on;");
+    let broken = annotated(&[mistakes]);
+    let mut world = World::new();
+    world.apply(API_VERSION, "Ingress", &broken);
+
+    let mut deleted = broken.clone();
+    deleted["metadata"]["deletionTimestamp"] = LATER.into();
+    for edited in [
+        deleted,
+        annotated(&[mistakes, ("proxy-body-size", "1m")]),
+        annotated(&[snippet("second_mistake on;")]),
+        annotated(&[]),
+    ] {
+        let decision = world.judge(Some(&broken), &edited);
+        assert_eq!(decision.refusals, [""; 0], "{edited}");
+    }
+
+    let worse = annotated(&[mistakes, ("server-snippet", "third_mistake on;")]);
+    assert_eq!(world.judge(Some(&broken), &worse).refusals.len(), 1);
+}
+
+#[test]
+fn an_old_error_may_move_to_another_index() {
+    let with_paths = |paths: &[&str]| {
+        let mut edited = annotated(&[]);
+        let list = &mut edited["spec"]["rules"][0]["http"]["paths"];
+        let path = |path: &&str| json!({ "path": path, "pathType": "Prefix", "backend": list[0]["backend"] });
+        *list = paths.iter().map(path).collect();
+        edited
+    };
+    let broken = with_paths(&["/a%zz"]);
+    let mut world = World::new();
+    world.apply(API_VERSION, "Ingress", &broken);
+
+    let moved = world.judge(Some(&broken), &with_paths(&["/new", "/a%zz"]));
+    assert_eq!(moved.refusals, [""; 0]);
+    let added = world.judge(Some(&broken), &with_paths(&["/b%zz", "/a%zz"]));
+    assert_eq!(added.refusals.len(), 1, "{added:?}");
+}
+
 #[test]
 fn a_variable_of_the_host_is_valid() {
     let mut world = World::new();
