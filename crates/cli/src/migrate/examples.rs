@@ -4,6 +4,7 @@
 //! it. `losses` compares the two. The conversion to the Gateway API compares two `answers`.
 
 pub(super) mod answers;
+mod guards;
 pub(super) mod losses;
 mod paths;
 pub(super) mod servers;

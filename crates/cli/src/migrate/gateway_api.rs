@@ -141,6 +141,12 @@ impl ConvertArgs {
             origins.extend(documents.add(&host.pattern, converted)?);
         }
         warn_about_skipped(&examined);
+        if snapshot.settings.is_nginx() {
+            errln!(
+                "warning: routes do not follow X-Accel-Redirect, and pass it to the client: if a \
+                 backend sends that header, keep its Ingress"
+            );
+        }
 
         let yaml = documents.into_yaml()?;
         EscapedText::document(&yaml).print()?;

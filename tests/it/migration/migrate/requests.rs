@@ -254,6 +254,144 @@ fn a_snippet_that_no_longer_covers_the_host_is_refused() {
     }
 }
 
+/// Returns a host on which `shop` makes all paths regular expressions in ingress-nginx. Its guest
+/// `blog` has the Ingress `admin` for `path`, and `blog` for the rest of the same Service.
+fn guest_with_guard(
+    path: &'static str,
+    of_admin: &[(&'static str, &str)],
+    of_rest: &[(&'static str, &str)],
+) -> Vec<Value> {
+    let mut owner = ingress(&team("shop", 2020), "/cart");
+    owner.annotate("use-regex", "true");
+
+    let blog = team("blog", 2021);
+    let mut admin = blog.route("admin", None, Some(HOST));
+    admin.path("ImplementationSpecific", path, "web");
+    for (name, value) in of_admin {
+        admin.annotate(name, *value);
+    }
+    let mut rest = ingress(&blog, "/blog");
+    for (name, value) in of_rest {
+        rest.annotate(name, *value);
+    }
+
+    let users = json!({"auth": crate::properties::client::USERS});
+    let secrets = ["users", "readers"].map(|name| blog.secret(name, users.clone()));
+    let mut objects = vec![owner.object(), admin.object(), rest.object()];
+    objects.extend(secrets);
+    objects
+}
+
+const PATTERN: &str = "/blog/[a-z]+/admin";
+const OFFICE: (&str, &str) = ("whitelist-source-range", "192.0.2.0/24");
+const BASIC: (&str, &str) = ("auth-type", "basic");
+const PASSWORD: [(&str, &str); 2] = [("auth-secret", "users"), BASIC];
+
+#[test]
+fn a_guard_that_no_longer_covers_its_path_is_refused() {
+    let login = "if ($cookie_session = '') { return 302 /login; }";
+    for guard in [
+        &PASSWORD[..],
+        &[("auth-url", "https://login.example/")],
+        &[OFFICE],
+        &[("denylist-source-range", "192.0.2.0/24")],
+        &[("configuration-snippet", "allow 192.0.2.0/24; deny all;")],
+        &[("configuration-snippet", login)],
+    ] {
+        let refused = |objects: Vec<Value>| refusals(&objects, &json!({}));
+        let lost = format!("admin ProtectionLost {}", guard[0].0);
+        assert_eq!(refused(guest_with_guard(PATTERN, guard, &[])), lost);
+
+        assert_eq!(refused(guest_with_guard(PATTERN, guard, guard)), "");
+        let repaired = [guard, &[("use-regex", "true")]].concat();
+        assert_eq!(refused(guest_with_guard(PATTERN, &repaired, &[])), "");
+    }
+}
+
+#[test]
+fn a_guard_is_lost_only_to_a_weaker_one() {
+    let both = [PASSWORD[0], BASIC, OFFICE];
+    let either = [PASSWORD[0], BASIC, OFFICE, ("satisfy", "any")];
+    let header = ("configuration-snippet", "more_set_headers 'X-A: b';");
+    for (of_admin, of_rest, lost) in [
+        (
+            &PASSWORD[..],
+            &[("auth-secret", "readers"), BASIC][..],
+            "auth-secret",
+        ),
+        (&[OFFICE], &[(OFFICE.0, "192.0.0.0/16")], OFFICE.0),
+        (&both, &either, "satisfy"),
+        (&either, &both, ""),
+        (&[OFFICE], &[(OFFICE.0, "192.0.2.0/25")], ""),
+        (&[(OFFICE.0, "0.0.0.0/0")], &[], ""),
+        (&[header, ("limit-rps", "5")], &[], ""),
+    ] {
+        let found = refusals(&guest_with_guard(PATTERN, of_admin, of_rest), &json!({}));
+        let found = found.trim_start_matches("admin ProtectionLost ");
+        assert_eq!(found, lost, "{of_admin:?} {of_rest:?}");
+    }
+
+    let exempt = guest_with_guard(PATTERN, &[], &[("enable-global-auth", "false")]);
+    let config = json!({"global-auth-url": "https://login.example/"});
+    let lost = "admin ProtectionLost global-auth-url";
+    assert_eq!(refusals(&exempt, &config), lost);
+}
+
+#[test]
+fn a_guard_that_no_longer_covers_longer_names_is_refused() {
+    let mut objects = guest_with_guard("/blog/admin", &[OFFICE], &[]);
+    objects[1]["spec"]["rules"][0]["http"]["paths"][0]["pathType"] = "Prefix".into();
+    let lost = "admin ProtectionLost whitelist-source-range";
+    assert_eq!(refusals(&objects, &json!({})), lost);
+
+    // Without the owner's `use-regex`, the rule never matched `/blog/admin.php`.
+    assert_eq!(refusals(&objects[1..], &json!({})), "");
+}
+
+#[test]
+fn a_client_certificate_that_no_longer_covers_the_host_is_refused() {
+    let blog = team("blog", 2021);
+    let ca = blog.secret("ca", json!({"ca.crt": Authority::new("ca").pem()}));
+    for (annotation, expected) in [
+        (
+            ("auth-tls-verify-client", "on"),
+            "blog ProtectionLost auth-tls-secret",
+        ),
+        (("auth-tls-verify-client", "optional"), ""),
+    ] {
+        let mut guest = ingress(&blog, "/blog");
+        guest
+            .annotate("auth-tls-secret", "blog/ca")
+            .annotate(annotation.0, annotation.1);
+        let owner = ingress(&team("shop", 2020), "/");
+        let objects = [owner.object(), guest.object(), ca.clone()];
+        assert_eq!(refusals(&objects, &json!({})), expected);
+        assert_eq!(refusals(&objects[1..], &json!({})), "");
+    }
+}
+
+#[test]
+fn the_conversion_warns_that_internal_redirects_end() {
+    let objects = [ingress(&team("shop", 2020), "/").object()];
+    let output = migrate(&objects, &json!({}), "--to=gateway-api");
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{errors}");
+    assert!(
+        errors.contains("do not follow X-Accel-Redirect"),
+        "{errors}"
+    );
+
+    // Under its own controller name, the gateway never followed them.
+    let flag = "--controller-class=portcullis.dev/ingress-controller";
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("objects.yaml"), yaml(&objects)).unwrap();
+    let mut command = portcullis();
+    command.args(["migrate", "--to=gateway-api", flag]);
+    let output = command.arg(folder.path()).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    assert!(!String::from_utf8_lossy(&output.stderr).contains("X-Accel-Redirect"));
+}
+
 #[test]
 fn an_expression_that_loses_a_match_is_refused() {
     let lost = "blog RequestLost spec.rules";

@@ -1,5 +1,5 @@
 //! Finds the example requests that no longer get their Service, redirect or certificate, and the
-//! ones that a snippet no longer blocks.
+//! ones that no longer meet a guard.
 
 use std::collections::{HashMap, HashSet};
 
@@ -7,15 +7,19 @@ use portcullis_base::diagnostics::Severity;
 use portcullis_base::names::HostPattern;
 use portcullis_settings::Settings;
 use portcullis_snapshot::routing::hosts::{HostConfig, RouteAction};
-use portcullis_store::objects::ObjectName;
+use portcullis_store::objects::{Kind, ObjectName};
+use portcullis_store::routes::effects::Effects;
 use portcullis_store::routes::{RouteSet, RuleAction, ServiceBackend};
 use portcullis_telemetry::reasons::Reason;
 
-use super::MigrationExample;
 use super::answers::{DryRunGateway, ExampleOutcome, ExampleResult};
 use super::servers::{ExampleRun, NginxLocation, NginxServer, NginxServers, ServerNameKind};
-use super::snippets::{SharedSnippets, SnippetEffect, has_untested_rules};
+use super::snippets::{
+    LocationChoice, SharedSnippets, SnippetEffect, has_untested_rules, location_choice,
+    snippets_differ,
+};
 use super::visitors::UNLISTED_CLIENT;
+use super::{MigrationExample, guards};
 use crate::examine::OfflineGateway;
 use crate::migrate::controller::NginxController;
 use crate::migrate::same_in_nginx::is_same_in_nginx;
@@ -63,6 +67,19 @@ pub(in crate::migrate) fn find(
                 );
             }
         }
+
+        // No rule names these paths, so they only matter if they still reach the guarded Service.
+        for visit in servers.run_longer_names(server, &mut comparison.gateway) {
+            let effect = comparison.shared_snippets.effect(server, &visit);
+            if let Some((set, expected)) = nginx_handling(&options, &visit)
+                && has_expected_service(&visit, set, &expected)
+                && let Some((set, row)) = comparison.lost_guard(server, &visit, effect.as_ref())
+                && lost.insert((visit.example.host.clone(), visit.example.path.clone()))
+            {
+                let rows = losses.entry(set.name().clone()).or_default();
+                add_request(rows, row, visit.example.url());
+            }
+        }
     }
     Ok(losses)
 }
@@ -85,6 +102,7 @@ fn add_request(rows: &mut Vec<ReportedDifference>, mut row: ReportedDifference, 
 struct ServerOptions<'a> {
     app_root: Option<&'a RouteSet>,
     tls: Option<&'a RouteSet>,
+    client_auth: Option<&'a RouteSet>,
 }
 
 impl<'a> ServerOptions<'a> {
@@ -96,6 +114,7 @@ impl<'a> ServerOptions<'a> {
         Self {
             app_root: sets().find(|set| set.host_effects.app_root.is_some() && has_location(set)),
             tls: sets().find(|set| !set.tls.is_empty()),
+            client_auth: sets().find(|set| set.host_effects.client_certificates.secret.is_some()),
         }
     }
 }
@@ -140,8 +159,8 @@ impl<'a> LossFinder<'a> {
         })
     }
 
-    /// Returns the first thing that the example request loses, if any: its response, a snippet's
-    /// protection, an unguarded location, its certificate, or its client's access.
+    /// Returns the first thing that the example request loses, if any: a guard, its response, a
+    /// snippet's protection, an unguarded location, its certificate, or its client's access.
     fn loss(
         &mut self,
         server: &NginxServer<'a>,
@@ -150,6 +169,11 @@ impl<'a> LossFinder<'a> {
     ) -> Option<Loss<'a>> {
         let effect = self.shared_snippets.effect(server, visit);
         let effect = effect.as_ref();
+        let unguarded = self.lost_guard(server, visit, effect);
+        if let Some(loss) = unguarded.or_else(|| lost_client_auth(options, visit)) {
+            return Some(loss);
+        }
+
         let Some((set, field, before)) = self.lost_response(server, options, visit, effect) else {
             return self
                 .lost_protection(server, visit, effect)
@@ -177,6 +201,51 @@ impl<'a> LossFinder<'a> {
             set,
             ReportedDifference::new(Refused, "RequestLost", field, message),
         ))
+    }
+
+    /// Reports a request that meets a guard of its rule in ingress-nginx, and now reaches a backend
+    /// through a route without that guard.
+    fn lost_guard(
+        &self,
+        server: &NginxServer<'a>,
+        visit: &ExampleRun<'a>,
+        effect: Option<&SnippetEffect>,
+    ) -> Option<Loss<'a>> {
+        let set = visit.location.set;
+        let rule = visit.location.rule?;
+        let route = visit.answer.route.as_ref()?;
+
+        // The examples have no client certificate, but other clients get past that check.
+        let is_forwarded = visit.answer.forwarded_path().is_some()
+            || visit.answer.reason() == Some(Reason::ClientCertificateMissing)
+                && !route.backends().is_empty();
+        if !is_forwarded || route.policy.is_challenge || ends_on_route_of(visit, set) {
+            return None;
+        }
+
+        // A request that a snippet takes from its rule skips the guards in ingress-nginx too.
+        let is_diverted = effect.is_some_and(|it| !matches!(it, SnippetEffect::Intercepts))
+            || location_choice(server, visit) == LocationChoice::Location
+            || self.has_same_route(visit, set) && !snippets_differ(server);
+        if is_diverted {
+            return None;
+        }
+
+        let without_annotations = Effects::default();
+        let after = match self.examined.store.routes_of(&route.owner) {
+            Some(other) if route.kind == Kind::Ingress => &other.effects,
+            _ => &without_annotations,
+        };
+        let guard = guards::first_missing(&rule.effects, after, self.settings)?;
+
+        let message = format!(
+            "The request reaches a backend through {} {}, without the {guard} that guards it in \
+             ingress-nginx. Change this Ingress so that its rule gets the request, for example with \
+             use-regex, or add the guard there.",
+            route.kind, route.owner
+        );
+        let row = ReportedDifference::new(Refused, "ProtectionLost", guard, message);
+        Some((set, row.with_field_in_message()))
     }
 
     /// Checks whether the request has lost its response. Returns the Ingress and the field that
@@ -585,6 +654,29 @@ impl<'a> LossFinder<'a> {
                 .with_field_in_message(),
         ))
     }
+}
+
+/// Reports a request without a client certificate that reaches a backend. In ingress-nginx, the
+/// oldest Ingress with a CA decides for all paths of the host.
+fn lost_client_auth<'a>(options: &ServerOptions<'a>, visit: &ExampleRun<'a>) -> Option<Loss<'a>> {
+    let set = options.client_auth?;
+    let route = visit.answer.route.as_ref()?;
+
+    // nginx only requires a certificate over HTTPS.
+    let is_required =
+        visit.example.is_https && set.host_effects.client_certificates.requires_certificate();
+    if !is_required || visit.answer.forwarded_path().is_none() || route.policy.is_challenge {
+        return None;
+    }
+
+    let message = format!(
+        "The request reaches a backend through {} {} without a client certificate, which \
+         auth-tls-secret requires for the whole host in ingress-nginx. Set it on an Ingress of the \
+         namespace that owns the host.",
+        route.kind, route.owner
+    );
+    let row = ReportedDifference::new(Refused, "ProtectionLost", "auth-tls-secret", message);
+    Some((set, row.with_field_in_message()))
 }
 
 fn ends_on_route_of(visit: &ExampleRun<'_>, set: &RouteSet) -> bool {

@@ -52,6 +52,8 @@ pub struct NginxServer<'a> {
     /// The location for paths without a rule.
     root: NginxLocation<'a>,
     paths: BTreeSet<String>,
+    /// Paths such as `/admin.php`, which a guarded `/admin` only matches as text.
+    longer_names: BTreeSet<String>,
 }
 
 /// The reason why a name belongs to a server.
@@ -123,8 +125,25 @@ impl<'a> NginxServers<'a> {
         server: &NginxServer<'a>,
         gateway: &mut DryRunGateway,
     ) -> Vec<ExampleRun<'a>> {
-        let paths: Vec<_> = server
-            .paths
+        self.run_paths(server, &server.paths, gateway)
+    }
+
+    /// Sends the examples that continue the last segment of a guarded path.
+    pub fn run_longer_names(
+        &self,
+        server: &NginxServer<'a>,
+        gateway: &mut DryRunGateway,
+    ) -> Vec<ExampleRun<'a>> {
+        self.run_paths(server, &server.longer_names, gateway)
+    }
+
+    fn run_paths(
+        &self,
+        server: &NginxServer<'a>,
+        paths: &BTreeSet<String>,
+        gateway: &mut DryRunGateway,
+    ) -> Vec<ExampleRun<'a>> {
+        let paths: Vec<_> = paths
             .iter()
             .map(|path| (path, server.locate(path)))
             .collect();
@@ -281,6 +300,7 @@ impl<'a> NginxServer<'a> {
                 rule: first.default.as_deref(),
             },
             paths: ["/".into(), paths::below("/")].into(),
+            longer_names: BTreeSet::new(),
         };
 
         for &set in &sets {
@@ -407,6 +427,11 @@ impl<'a> NginxServer<'a> {
         self.paths.insert(path.into());
         if rule.path_type != PathType::Exact {
             self.paths.insert(paths::below(path));
+        }
+
+        // As a regular expression, even an `Exact` or `Prefix` path matches longer names.
+        if self.has_patterns && set.guards_own_rules() && paths::is_normal(path) {
+            self.longer_names.insert(format!("{path}.php"));
         }
     }
 

@@ -82,7 +82,7 @@ impl<'a> SharedSnippets<'a> {
             return None;
         }
 
-        if !is_location_shadowed(server, visit) {
+        if location_choice(server, visit) != LocationChoice::Rule {
             let alone = self.oldest_alone.answer(&visit.example)?;
             // With a default backend, only a location leaves a request without a route.
             if responds(&alone) || alone.reason() == Some(Reason::NoRoute) {
@@ -179,7 +179,7 @@ fn responds(answer: &ExampleResult) -> bool {
     )
 }
 
-fn snippets_differ(server: &NginxServer<'_>) -> bool {
+pub(super) fn snippets_differ(server: &NginxServer<'_>) -> bool {
     let Some(oldest) = server.with_snippet else {
         return false;
     };
@@ -192,21 +192,36 @@ fn snippets_differ(server: &NginxServer<'_>) -> bool {
         })
 }
 
-/// Returns whether a location of the oldest snippet matches, but an Ingress rule takes precedence.
-fn is_location_shadowed(server: &NginxServer<'_>, visit: &ExampleRun<'_>) -> bool {
+/// How ingress-nginx chooses between the locations of the oldest snippet and the Ingress rules.
+#[derive(PartialEq)]
+pub(super) enum LocationChoice {
+    NoLocation,
+    Location,
+    /// A location matches, but a rule takes precedence.
+    Rule,
+}
+
+pub(super) fn location_choice(server: &NginxServer<'_>, visit: &ExampleRun<'_>) -> LocationChoice {
     let Some(snippet) = server
         .with_snippet
         .and_then(|set| set.host_effects.snippet.as_ref())
     else {
-        return false;
+        return LocationChoice::NoLocation;
     };
     let rival = visit.location.rule.map(|rule| CompetingRoute {
         path: &rule.path,
         is_pattern: server.has_patterns,
         ..CompetingRoute::default()
     });
+
     let matches = |rival| locations::find(&snippet.locations, &visit.example.path, rival).is_some();
-    matches(None) && !matches(rival)
+    if matches(rival) {
+        LocationChoice::Location
+    } else if matches(None) {
+        LocationChoice::Rule
+    } else {
+        LocationChoice::NoLocation
+    }
 }
 
 /// Compiles only the Ingresses of `sets`, with the annotations that `keeps` accepts.
