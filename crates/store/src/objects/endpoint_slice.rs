@@ -37,7 +37,7 @@ pub struct SliceEndpoint {
     pub addresses: Vec<IpAddr>,
     /// `conditions.ready`; `true` by default.
     pub ready: bool,
-    /// `conditions.serving`; the value of `ready` by default.
+    /// `conditions.serving`; `true` by default.
     pub serving: bool,
     pub terminating: bool,
     /// `hints.forZones`: the zones that should use the endpoint.
@@ -158,9 +158,9 @@ impl SliceEndpoint {
             zones,
             addresses,
             ready,
-            // As the Kubernetes API specifies, an unknown `serving` follows `ready`, and an unknown
+            // As the Kubernetes API specifies, an unknown `serving` is true, and an unknown
             // `terminating` is false.
-            serving: condition("serving", diagnostics).unwrap_or(ready),
+            serving: condition("serving", diagnostics).unwrap_or(true),
             terminating: condition("terminating", diagnostics).unwrap_or(false),
         })
     }

@@ -116,7 +116,7 @@ fn endpoint_slices() {
         states,
         [
             (true, true, false),
-            (false, false, true),
+            (false, true, true),
             (true, false, false)
         ]
     );
