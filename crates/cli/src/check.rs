@@ -55,7 +55,7 @@ pub struct Check {
     /// the Deployment or DaemonSet that uses it
     #[arg(long, value_name = "NAMESPACE/NAME", conflicts_with_all = ["paths", "settings"])]
     cluster: Option<String>,
-    /// Also list the routes that are closed, and those that behave differently than in version 0.6
+    /// Also list the routes that are closed, and those that behave differently than in version 0.6 or 0.7
     #[arg(long)]
     upgrade: bool,
     /// Output format
@@ -114,10 +114,10 @@ impl Check {
             }
             None => check(self.paths.clone(), self.settings_inputs().load()?)?,
         };
-        if self.upgrade {
-            diagnostics.extend(upgrade::changes(&examined));
-        }
         missing::allow(&mut diagnostics, &self.allow_missing);
+        if self.upgrade {
+            diagnostics.extend(upgrade::changes(&examined, &diagnostics));
+        }
 
         let located = locate(&diagnostics, &manifests, self.settings.as_deref());
         let hint = missing::hint(&diagnostics);

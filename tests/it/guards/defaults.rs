@@ -711,3 +711,110 @@ fn check_lists_the_identities_that_an_upgrade_restricts() {
     let reserving = routes_with(&found, "global-auth-response-headers");
     assert!(reserving.contains(&"other.example/"), "{found:#?}");
 }
+
+/// Returns the `ChangedByUpgrade` messages for `manifests`, under the given settings.
+fn changes_with(manifests: &str, settings: &str, flags: &[&str]) -> Vec<String> {
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("a.yaml"), manifests).unwrap();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, settings).unwrap();
+    let settings = format!("--settings={}", file.path().display());
+    listed(folder.path(), &[&["--upgrade", &settings], flags].concat())
+}
+
+/// Returns a Gateway with these annotations, its class, and its route `app` to the Service `web`.
+fn gateway_with(annotations: &str) -> String {
+    format!(
+        "---
+{{apiVersion: gateway.networking.k8s.io/v1, kind: GatewayClass, metadata: {{name: portcullis}},
+  spec: {{controllerName: portcullis.dev/gateway-controller}}}}
+---
+{{apiVersion: gateway.networking.k8s.io/v1, kind: Gateway, metadata: {{name: edge, annotations: {{{annotations}}}}},
+  spec: {{gatewayClassName: portcullis, listeners: [{{name: http, port: 80, protocol: HTTP}}]}}}}
+---
+{{apiVersion: gateway.networking.k8s.io/v1, kind: HTTPRoute, metadata: {{name: app}},
+  spec: {{parentRefs: [{{name: edge}}], hostnames: [{HOST}], rules: [{{backendRefs: [{{name: web, port: 80}}]}}]}}}}
+"
+    )
+}
+
+fn count_with(messages: &[String], text: &str) -> usize {
+    messages.iter().filter(|it| it.contains(text)).count()
+}
+
+#[test]
+fn check_lists_the_hosts_that_another_class_no_longer_closes() {
+    let web = Backend::echo();
+    let strict = "strict-guards: true";
+    for (namespace, path, settings, count) in [
+        ("default", "/", strict, 1),
+        ("default", "/admin", strict, 0),
+        ("other", "/", strict, 0),
+        ("default", "/", "strict-guards: false", 0),
+    ] {
+        let backend = json!({"service": {"name": "web", "port": {"number": 80}}});
+        let paths = json!([{"path": path, "pathType": "Prefix", "backend": backend}]);
+        let public = json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress",
+            "metadata": {"name": "public", "namespace": namespace, "annotations": {"portcullis.dev/allowlist-source-range": "::1"}},
+            "spec": {"ingressClassName": "public", "rules": [{"host": HOST, "http": {"paths": paths}}]}});
+        let ours = service("web", &[web.address()]) + &rule("open", "/").yaml();
+
+        let found = changes_with(&format!("{ours}---\n{public}\n"), settings, &[]);
+        let opened = count_with(&found, "no longer fail closed");
+        assert_eq!(opened, count, "{namespace} {path} {settings}: {found:#?}");
+    }
+}
+
+#[test]
+fn check_lists_the_routes_that_a_foreign_rate_limit_no_longer_closes() {
+    let web = Backend::echo();
+    for (field, count) in [("rateLimit", 1), ("retry", 0)] {
+        let policy = json!({"apiVersion": "gateway.envoyproxy.io/v1alpha1", "kind": "BackendTrafficPolicy",
+            "metadata": {"name": "limit"}, "spec": {"targetRefs": [{"kind": "HTTPRoute", "name": "app"}], field: {}}});
+        let ours = service("web", &[web.address()]) + &gateway_with("");
+
+        let found = changes_with(&format!("{ours}---\n{policy}\n"), "hsts: false", &[]);
+        assert_eq!(count_with(&found, "limit-rps"), count, "{found:#?}");
+        assert_eq!(found.len(), count, "{found:#?}");
+    }
+}
+
+#[test]
+fn check_lists_the_gateways_that_become_internal() {
+    let published = "---
+{apiVersion: v1, kind: Service, spec: {ports: [{port: 80}]},
+  metadata: {name: edge, annotations: {networking.gke.io/load-balancer-type: Internal}}}
+";
+    let check = |value: &str, settings| {
+        let gateway = gateway_with(&format!("networking.gke.io/load-balancer-type: {value}"));
+        changes_with(&(gateway + published), settings, &[])
+    };
+    for (settings, step) in [
+        ("gateway-addresses: shared", "gateway-addresses: service"),
+        ("gateway-addresses: 127.80.11.1", "spec.addresses"),
+        ("gateway-addresses: service", "delete the Service"),
+    ] {
+        let found = check("Internal", settings);
+        assert_eq!(count_with(&found, step), 1, "{found:#?}");
+        assert_eq!(count_with(&check("External", settings), step), 0);
+    }
+
+    let found = check("Internal", "publish-service: default/edge");
+    assert_eq!(count_with(&found, "internal"), 0, "{found:#?}");
+}
+
+#[test]
+fn check_does_not_call_a_route_closed_that_the_cluster_will_complete() {
+    let closed = |manifests: &str, flags: &[&str]| {
+        count_with(&changes_with(manifests, "hsts: false", flags), "closed")
+    };
+    let without_endpoints = service("web", &[]) + &rule("open", "/").yaml();
+    assert_eq!(closed(&without_endpoints, &[]), 0);
+    let flags = ["--allow-missing=endpointslices,secrets"];
+    assert_eq!(closed(&without_endpoints, &flags), 0);
+
+    let guarded = rule("open", "/").own_annotation("auth-secret", "users");
+    let without_secret = service("web", &[]) + &guarded.yaml();
+    assert_eq!(closed(&without_secret, &[]), 1);
+    assert_eq!(closed(&without_secret, &flags), 0);
+}

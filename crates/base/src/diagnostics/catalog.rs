@@ -420,7 +420,7 @@ topics! {
     "Gateway API" {
         AddressNotAssigned: "The Gateway has no address yet.", "Check its Service and the load balancer.";
         AddressNotUsable: "A Gateway can't get the address or load balancer that it requests.",
-            "Set `gateway-addresses: service`, or fix `spec.addresses` or `spec.infrastructure`.";
+            "Set `gateway-addresses: service`, or fix the field or annotation given in the message.";
         BackendNotFound: "A `backendRef` points to a Service or port that doesn't exist.",
             "Create it, or fix the reference.";
         ConfigurationChanged: "This condition reports that clients without a valid certificate are allowed.",
@@ -585,7 +585,7 @@ topics! {
         BackendNotTried: "None of a TLS backend's endpoints accepts a connection from this machine.",
             "Run the command in the cluster.";
         BackendTlsWorks: "The handshake with a backend works.", "Nothing.";
-        ChangedByUpgrade: "Version 0.6 handles some requests for these routes differently.",
+        ChangedByUpgrade: "Version 0.6 or 0.7 handles some requests for these routes differently.",
             "If you rely on that, make the change that the message names.";
         CipherGroups: "A group in `ssl-ciphers` includes unsupported cipher suites.",
             "Use `--access-log` to count the clients that use them.";

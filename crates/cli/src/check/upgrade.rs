@@ -1,9 +1,11 @@
 //! `portcullis check --upgrade`: lists the routes that are closed, and those that behave differently
-//! than in version 0.6.
+//! than in version 0.6 or 0.7.
+
+mod since_0_7;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use portcullis_base::diagnostics::{Diagnostic, Finding, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Finding, ObjectRef, Reason, Repair, Severity};
 use portcullis_compile::verifies_backend;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::access::authentication::AuthRule;
@@ -24,12 +26,15 @@ use crate::examine::{OfflineGateway, stricter};
 const MAX_LISTED: usize = 20;
 
 /// Returns one diagnostic for each object and change, with the routes that it affects.
-pub(super) fn changes(examined: &OfflineGateway) -> Vec<Diagnostic> {
+/// `diagnostics` are those of `examined`, after `--allow-missing`.
+pub(super) fn changes(examined: &OfflineGateway, diagnostics: &[Diagnostic]) -> Vec<Diagnostic> {
     let snapshot = &examined.compiled.snapshot;
     let mut routes = BTreeMap::<_, BTreeSet<_>>::new();
 
     // A backend without endpoints fails too, but no upgrade causes that.
-    let closing = examined.diagnostics.iter().filter(|it| it.effect.closes());
+    let closing = diagnostics
+        .iter()
+        .filter(|it| it.effect.closes() && !matches!(it.repair, Repair::AddEndpoint(_)));
     let mut closing: HashSet<_> = closing.map(|it| it.reason).collect();
     closing.extend([Reason::RouteClosed, Reason::PolicyDenies]);
     for closed in Routes::of(examined).closed() {
@@ -67,6 +72,7 @@ pub(super) fn changes(examined: &OfflineGateway) -> Vec<Diagnostic> {
     }
 
     let mut found = of_settings(snapshot);
+    found.extend(since_0_7::changes(examined));
     for ((object, message), targets) in routes {
         let mut listed = Vec::from_iter(targets.iter().take(MAX_LISTED).cloned()).join(", ");
         if targets.len() > MAX_LISTED {

@@ -1,0 +1,137 @@
+//! The objects whose requests version 0.7 served or closed, unlike this version.
+
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason, Severity};
+use portcullis_base::names::HostPattern;
+use portcullis_settings::gateway_addresses::GatewayAddresses;
+use portcullis_store::objects::foreign_policy::{PolicyPurpose, TargetSelection};
+use portcullis_store::objects::gateway::load_balancer::{SERVICE_TYPE, SOURCE_RANGES, is_internal};
+use portcullis_store::objects::{Gateway, Kind};
+
+use super::hosts;
+use crate::examine::OfflineGateway;
+
+/// Returns one diagnostic for each object and change.
+pub(super) fn changes(examined: &OfflineGateway) -> Vec<Diagnostic> {
+    let mut found = Vec::new();
+    for diagnostic in &examined.diagnostics {
+        if let Some(object) = &diagnostic.object
+            && let Some(message) = of_unenforced_guard(examined, object, diagnostic)
+        {
+            found.push(changed(examined, object.clone(), message));
+        }
+    }
+
+    let objects = examined.store.gateways();
+    let controller = &examined.compiled.snapshot.settings.gateway_controller;
+    for gateway in objects.gateways() {
+        let class = objects.class(&gateway.class);
+        if class.is_some_and(|class| class.controller == *controller)
+            && let Some(message) = of_gateway(examined, gateway)
+        {
+            let object = ObjectRef::new(Kind::Gateway, &gateway.metadata.name);
+            found.push(changed(examined, object, message.into()));
+        }
+    }
+
+    found.sort();
+    found.dedup();
+    found
+}
+
+fn changed(examined: &OfflineGateway, object: ObjectRef, message: String) -> Diagnostic {
+    let finding = Finding::warning(Reason::ChangedByUpgrade, message);
+    examined.origins.locate(finding.at(object, ""))
+}
+
+/// Describes the change if `diagnostic` warns about a guard for which version 0.7 closed routes.
+fn of_unenforced_guard(
+    examined: &OfflineGateway,
+    object: &ObjectRef,
+    diagnostic: &Diagnostic,
+) -> Option<String> {
+    let settings = &examined.compiled.snapshot.settings;
+    if diagnostic.effect != Effect::Unguarded || !settings.has_strict_guards() {
+        return None;
+    }
+
+    match diagnostic.reason {
+        Reason::UnenforcedGuard if object.kind != Kind::Gateway => {
+            // A guard never closed another namespace's route, or that of a wider host.
+            let mut opened = Vec::from_iter(diagnostic.hosts.iter());
+            opened.retain(|host| has_route(examined, host, &object.namespace));
+            let opened = Vec::from_iter(opened.iter().map(ToString::to_string)).join(", ");
+            (!opened.is_empty()).then(|| {
+                format!(
+                    "{opened}: the guarded paths of this unserved object no longer fail closed where \
+                     this gateway has an equal rule, or a rule that the object's class has too. If \
+                     they need the guard here, add it to that rule"
+                )
+            })
+        }
+        Reason::UnenforcedPolicy if has_foreign_rate_limit(examined, object) => Some(
+            "a rate limit in another implementation's policy no longer closes these routes, and is \
+             not enforced. To limit them, set limit-rps"
+                .into(),
+        ),
+        _ => None,
+    }
+}
+
+fn has_route(examined: &OfflineGateway, pattern: &HostPattern, namespace: &str) -> bool {
+    let hosts = hosts(&examined.compiled.snapshot).filter(|host| host.pattern == *pattern);
+    let mut routes = hosts.flat_map(|host| host.routes.iter());
+    routes.any(|route| &*route.owner.namespace == namespace)
+}
+
+fn has_foreign_rate_limit(examined: &OfflineGateway, object: &ObjectRef) -> bool {
+    let policies = examined.store.foreign_policies().filter(|policy| {
+        policy.purpose == PolicyPurpose::RateLimit && policy.name.namespace == object.namespace
+    });
+    policies.flat_map(|policy| &policy.targets).any(|target| {
+        let is_selected = match &target.objects {
+            TargetSelection::Named(name) => **name == *object.name,
+            TargetSelection::Labelled(_) => true,
+        };
+        is_selected && &*target.kind == object.kind.as_str()
+    })
+}
+
+/// Describes the change for a Gateway whose request for an internal load balancer version 0.7
+/// ignored.
+fn of_gateway(examined: &OfflineGateway, gateway: &Gateway) -> Option<&'static str> {
+    let has_own_request = gateway.own_internal_annotations().next().is_some();
+    let mut requests = gateway.service_annotations.iter();
+    let is_closed = || {
+        let object = Some(ObjectRef::new(Kind::Gateway, &gateway.metadata.name));
+        examined.diagnostics.iter().any(|found| {
+            found.reason == Reason::AddressNotUsable
+                && found.severity == Severity::Error
+                && found.object == object
+        })
+    };
+
+    match examined.compiled.snapshot.settings.gateway_addresses {
+        GatewayAddresses::Shared if has_own_request && is_closed() => Some(
+            "the Gateway fails closed, because its annotations request an internal load balancer. \
+             Set gateway-addresses: service, or remove the annotation if it may be public",
+        ),
+        GatewayAddresses::Networks(_) => {
+            let has_request = has_own_request || requests.any(|(key, text)| is_internal(key, text));
+            (has_request && is_closed()).then_some(
+                "the Gateway fails closed, because it requests an internal load balancer. Name its \
+                 address in spec.addresses",
+            )
+        }
+        GatewayAddresses::Service => {
+            let sets_field = requests.any(|(key, text)| {
+                [SERVICE_TYPE, SOURCE_RANGES].contains(&key.as_str()) && is_internal(key, text)
+            });
+            (has_own_request || sets_field).then_some(
+                "the Gateway's Service becomes internal, as its annotations request, and its address \
+                 can change. If your provider cannot convert a load balancer, delete the Service, \
+                 which is then re-created",
+            )
+        }
+        GatewayAddresses::Shared | GatewayAddresses::None => None,
+    }
+}
