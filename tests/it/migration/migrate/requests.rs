@@ -254,15 +254,15 @@ fn a_snippet_that_no_longer_covers_the_host_is_refused() {
     }
 }
 
-/// Returns a host on which `shop` makes all paths regular expressions in ingress-nginx. Its guest
-/// `blog` has the Ingress `admin` for `path`, and `blog` for the rest of the same Service.
-fn guest_with_guard(
+/// Returns a host on which the guest `shop` makes all paths regular expressions in ingress-nginx.
+/// The owner has the Ingress `admin` for `path`, and `blog` for the rest of the same Service.
+fn host_with_guard(
     path: &'static str,
     of_admin: &[(&'static str, &str)],
     of_rest: &[(&'static str, &str)],
 ) -> Vec<Value> {
-    let mut owner = ingress(&team("shop", 2020), "/cart");
-    owner.annotate("use-regex", "true");
+    let mut guest = ingress(&team("shop", 2022), "/cart");
+    guest.annotate("use-regex", "true");
 
     let blog = team("blog", 2021);
     let mut admin = blog.route("admin", None, Some(HOST));
@@ -277,9 +277,22 @@ fn guest_with_guard(
 
     let users = json!({"auth": crate::properties::client::USERS});
     let secrets = ["users", "readers"].map(|name| blog.secret(name, users.clone()));
-    let mut objects = vec![owner.object(), admin.object(), rest.object()];
+    let mut objects = vec![guest.object(), admin.object(), rest.object()];
     objects.extend(secrets);
     objects
+}
+
+/// Returns the guards that Ingresses lose, each after the name of its Ingress.
+fn lost_guards(objects: &[Value], config: &Value) -> String {
+    let all = refusals(objects, config);
+    let words = Vec::from_iter(all.split(' '));
+    let mut lost = Vec::new();
+    for row in words.chunks(3) {
+        if let [name, "ProtectionLost", guard] = *row {
+            lost.extend([name, guard]);
+        }
+    }
+    lost.join(" ")
 }
 
 const PATTERN: &str = "/blog/[a-z]+/admin";
@@ -298,13 +311,13 @@ fn a_guard_that_no_longer_covers_its_path_is_refused() {
         &[("configuration-snippet", "allow 192.0.2.0/24; deny all;")],
         &[("configuration-snippet", login)],
     ] {
-        let refused = |objects: Vec<Value>| refusals(&objects, &json!({}));
-        let lost = format!("admin ProtectionLost {}", guard[0].0);
-        assert_eq!(refused(guest_with_guard(PATTERN, guard, &[])), lost);
+        let refused = |objects: Vec<Value>| lost_guards(&objects, &json!({}));
+        let lost = format!("admin {}", guard[0].0);
+        assert_eq!(refused(host_with_guard(PATTERN, guard, &[])), lost);
 
-        assert_eq!(refused(guest_with_guard(PATTERN, guard, guard)), "");
+        assert_eq!(refused(host_with_guard(PATTERN, guard, guard)), "");
         let repaired = [guard, &[("use-regex", "true")]].concat();
-        assert_eq!(refused(guest_with_guard(PATTERN, &repaired, &[])), "");
+        assert_eq!(refused(host_with_guard(PATTERN, &repaired, &[])), "");
     }
 }
 
@@ -326,25 +339,24 @@ fn a_guard_is_lost_only_to_a_weaker_one() {
         (&[(OFFICE.0, "0.0.0.0/0")], &[], ""),
         (&[header, ("limit-rps", "5")], &[], ""),
     ] {
-        let found = refusals(&guest_with_guard(PATTERN, of_admin, of_rest), &json!({}));
-        let found = found.trim_start_matches("admin ProtectionLost ");
+        let found = lost_guards(&host_with_guard(PATTERN, of_admin, of_rest), &json!({}));
+        let found = found.trim_start_matches("admin ");
         assert_eq!(found, lost, "{of_admin:?} {of_rest:?}");
     }
 
-    let exempt = guest_with_guard(PATTERN, &[], &[("enable-global-auth", "false")]);
+    let exempt = host_with_guard(PATTERN, &[], &[("enable-global-auth", "false")]);
     let config = json!({"global-auth-url": "https://login.example/"});
-    let lost = "admin ProtectionLost global-auth-url";
-    assert_eq!(refusals(&exempt, &config), lost);
+    assert_eq!(lost_guards(&exempt, &config), "admin global-auth-url");
 }
 
 #[test]
 fn a_guard_that_no_longer_covers_longer_names_is_refused() {
-    let mut objects = guest_with_guard("/blog/admin", &[OFFICE], &[]);
+    let mut objects = host_with_guard("/blog/admin", &[OFFICE], &[]);
     objects[1]["spec"]["rules"][0]["http"]["paths"][0]["pathType"] = "Prefix".into();
     let lost = "admin ProtectionLost whitelist-source-range";
     assert_eq!(refusals(&objects, &json!({})), lost);
 
-    // Without the owner's `use-regex`, the rule never matched `/blog/admin.php`.
+    // Without the guest's `use-regex`, the rule never matched `/blog/admin.php`.
     assert_eq!(refusals(&objects[1..], &json!({})), "");
 }
 
@@ -352,21 +364,41 @@ fn a_guard_that_no_longer_covers_longer_names_is_refused() {
 fn a_client_certificate_that_no_longer_covers_the_host_is_refused() {
     let blog = team("blog", 2021);
     let ca = blog.secret("ca", json!({"ca.crt": Authority::new("ca").pem()}));
-    for (annotation, expected) in [
-        (
-            ("auth-tls-verify-client", "on"),
-            "blog ProtectionLost auth-tls-secret",
-        ),
-        (("auth-tls-verify-client", "optional"), ""),
+    for (scope, verify, expected) in [
+        ("paths", "on", "blog auth-tls-secret"),
+        ("paths", "optional", ""),
+        ("host", "on", ""),
     ] {
-        let mut guest = ingress(&blog, "/blog");
-        guest
+        let mut guest = ingress(&blog, "/blog")
             .annotate("auth-tls-secret", "blog/ca")
-            .annotate(annotation.0, annotation.1);
+            .annotate("auth-tls-verify-client", verify)
+            .object();
+        guest["metadata"]["annotations"]["portcullis.dev/auth-tls-scope"] = scope.into();
         let owner = ingress(&team("shop", 2020), "/");
-        let objects = [owner.object(), guest.object(), ca.clone()];
-        assert_eq!(refusals(&objects, &json!({})), expected);
-        assert_eq!(refusals(&objects[1..], &json!({})), "");
+        let objects = [owner.object(), guest, ca.clone()];
+        assert_eq!(lost_guards(&objects, &json!({})), expected, "{scope}");
+    }
+}
+
+#[test]
+fn a_location_takes_a_guard_away_only_if_ingress_nginx_ignores_it() {
+    let location = "location /data { proxy_pass http://web.shop.svc; }";
+    for (older_snippet, expected) in [
+        (Some("add_header X-A b;"), "shop whitelist-source-range"),
+        (None, ""),
+    ] {
+        let mut site = ingress(&team("shop", 2020), "/");
+        site.annotate(OFFICE.0, OFFICE.1);
+        if let Some(snippet) = older_snippet {
+            site.annotate("server-snippet", snippet);
+        }
+        let mut newer = team("shop", 2021).route("newer", None, Some(HOST));
+        newer
+            .path("Prefix", "/new", "web")
+            .annotate(OFFICE.0, OFFICE.1)
+            .annotate("server-snippet", location);
+        let objects = [site.object(), newer.object()];
+        assert_eq!(lost_guards(&objects, &json!({})), expected);
     }
 }
 

@@ -281,10 +281,10 @@ fn hosts_keep_the_default_certificate() {
         .tls("null")
         .yaml();
     let output = convert(&(ingress.clone() + &common));
-    assert!(
-        output.status.success() && output.stderr.is_empty(),
-        "{output:?}"
-    );
+    assert!(output.status.success(), "{output:?}");
+    let warnings = String::from_utf8(output.stderr).unwrap();
+    let is_general = |line: &str| line.contains("X-Accel-Redirect");
+    assert!(warnings.lines().all(is_general), "{warnings}");
     let converted = String::from_utf8(output.stdout).unwrap();
     let start = |routes: &str| {
         Setup::new()

@@ -231,9 +231,12 @@ impl<'a> LossFinder<'a> {
             return None;
         }
 
+        // A location in a snippet with ingress-nginx's prefix has no guards from annotations.
+        let is_bare_location =
+            self.enters_location(visit) && route.policy.location_guards.is_none();
         let without_annotations = Effects::default();
         let after = match self.examined.store.routes_of(&route.owner) {
-            Some(other) if route.kind == Kind::Ingress => &other.effects,
+            Some(other) if route.kind == Kind::Ingress && !is_bare_location => &other.effects,
             _ => &without_annotations,
         };
         let guard = guards::first_missing(&rule.effects, after, self.settings)?;
@@ -429,6 +432,17 @@ impl<'a> LossFinder<'a> {
     /// Returns whether the request is on a route of `set` before or after the snippets run.
     fn passes_through(&self, visit: &ExampleRun<'_>, set: &RouteSet) -> bool {
         ends_on_route_of(visit, set) || self.has_same_route(visit, set)
+    }
+
+    /// Returns whether a `location` in a `server-snippet` takes the request in the gateway.
+    fn enters_location(&self, visit: &ExampleRun<'_>) -> bool {
+        let Some(host) = self.find_host(visit) else {
+            return false;
+        };
+        let path = &visit.example.path;
+        let rule = host.routes.find(path);
+        let of_guest = rule.and_then(|rule| host.guest_location_for(path, rule));
+        host.location_for(path, rule).or(of_guest).is_some()
     }
 
     /// Returns whether the path matches a route of `set` before any snippet runs.
@@ -671,8 +685,8 @@ fn lost_client_auth<'a>(options: &ServerOptions<'a>, visit: &ExampleRun<'a>) -> 
 
     let message = format!(
         "The request reaches a backend through {} {} without a client certificate, which \
-         auth-tls-secret requires for the whole host in ingress-nginx. Set it on an Ingress of the \
-         namespace that owns the host.",
+         auth-tls-secret requires for the whole host in ingress-nginx. Set auth-tls-scope: host, or \
+         move that path to another host.",
         route.kind, route.owner
     );
     let row = ReportedDifference::new(Refused, "ProtectionLost", "auth-tls-secret", message);
