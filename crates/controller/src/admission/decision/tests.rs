@@ -255,7 +255,10 @@ fn routes_that_wait_for_another_object_are_allowed() {
     for edited in [
         annotated(&[("auth-type", "basic"), ("auth-secret", "late")]),
         annotated(&[("auth-tls-secret", "shop/late")]),
-        annotated(&[("proxy-ssl-secret", "shop/late")]),
+        annotated(&[
+            ("backend-protocol", "HTTPS"),
+            ("proxy-ssl-secret", "shop/late"),
+        ]),
         annotated(&[("custom-headers", "shop/late")]),
         annotated(&[("auth-url", "http://late.shop.svc.cluster.local/")]),
         annotated(&[("auth-url", "https://$host/oauth2/auth")]),
@@ -265,7 +268,11 @@ fn routes_that_wait_for_another_object_are_allowed() {
     ] {
         let decision = world.judge(Some(&annotated(&[])), &edited);
         assert_eq!(decision.refusals, [""; 0], "{edited}");
-        assert!(decision.warnings.len() > 1, "{edited}: {decision:?}");
+
+        // The Service `web` has no endpoints, which causes a warning of its own.
+        let mut warnings = decision.warnings.iter();
+        let is_reported = warnings.any(|warning| !warning.contains("EndpointSlice"));
+        assert!(is_reported, "{edited}: {decision:?}");
     }
 }
 

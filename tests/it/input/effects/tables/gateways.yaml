@@ -73,7 +73,8 @@ groups:
       fixed: {route: {allowlist-source-range: 10.0.0.0/8}}
       then: status 403
     route-guard-without-parent:
-      mistake: {route admin: {parent: {name: lost}, path: /admin, allowlist-source-range: 10.0.0.0/8}}
+      mistake:
+        route admin: {parent: {name: lost}, options: "matches: [{path: {value: /admin}}]", allowlist-source-range: 10.0.0.0/8}
       path: /admin
       says: UnenforcedGuard closed 503
       fixed: {route: {allowlist-source-range: 10.0.0.0/8}}
