@@ -254,6 +254,176 @@ fn a_snippet_that_no_longer_covers_the_host_is_refused() {
     }
 }
 
+/// Returns a host on which the guest `shop` makes all paths regular expressions in ingress-nginx.
+/// The owner has the Ingress `admin` for `path`, and `blog` for the rest of the same Service.
+fn host_with_guard(
+    path: &'static str,
+    of_admin: &[(&'static str, &str)],
+    of_rest: &[(&'static str, &str)],
+) -> Vec<Value> {
+    let mut guest = ingress(&team("shop", 2022), "/cart");
+    guest.annotate("use-regex", "true");
+
+    let blog = team("blog", 2021);
+    let mut admin = blog.route("admin", None, Some(HOST));
+    admin.path("ImplementationSpecific", path, "web");
+    for (name, value) in of_admin {
+        admin.annotate(name, *value);
+    }
+    let mut rest = ingress(&blog, "/blog");
+    for (name, value) in of_rest {
+        rest.annotate(name, *value);
+    }
+
+    let users = json!({"auth": crate::properties::client::USERS});
+    let secrets = ["users", "readers"].map(|name| blog.secret(name, users.clone()));
+    let mut objects = vec![guest.object(), admin.object(), rest.object()];
+    objects.extend(secrets);
+    objects
+}
+
+/// Returns the guards that Ingresses lose, each after the name of its Ingress.
+fn lost_guards(objects: &[Value], config: &Value) -> String {
+    let all = refusals(objects, config);
+    let words = Vec::from_iter(all.split(' '));
+    let mut lost = Vec::new();
+    for row in words.chunks(3) {
+        if let [name, "ProtectionLost", guard] = *row {
+            lost.extend([name, guard]);
+        }
+    }
+    lost.join(" ")
+}
+
+const PATTERN: &str = "/blog/[a-z]+/admin";
+const OFFICE: (&str, &str) = ("whitelist-source-range", "192.0.2.0/24");
+const BASIC: (&str, &str) = ("auth-type", "basic");
+const PASSWORD: [(&str, &str); 2] = [("auth-secret", "users"), BASIC];
+
+#[test]
+fn a_guard_that_no_longer_covers_its_path_is_refused() {
+    let login = "if ($cookie_session = '') { return 302 /login; }";
+    for guard in [
+        &PASSWORD[..],
+        &[("auth-url", "https://login.example/")],
+        &[OFFICE],
+        &[("denylist-source-range", "192.0.2.0/24")],
+        &[("configuration-snippet", "allow 192.0.2.0/24; deny all;")],
+        &[("configuration-snippet", login)],
+    ] {
+        let refused = |objects: Vec<Value>| lost_guards(&objects, &json!({}));
+        let lost = format!("admin {}", guard[0].0);
+        assert_eq!(refused(host_with_guard(PATTERN, guard, &[])), lost);
+
+        assert_eq!(refused(host_with_guard(PATTERN, guard, guard)), "");
+        let repaired = [guard, &[("use-regex", "true")]].concat();
+        assert_eq!(refused(host_with_guard(PATTERN, &repaired, &[])), "");
+    }
+}
+
+#[test]
+fn a_guard_is_lost_only_to_a_weaker_one() {
+    let both = [PASSWORD[0], BASIC, OFFICE];
+    let either = [PASSWORD[0], BASIC, OFFICE, ("satisfy", "any")];
+    let header = ("configuration-snippet", "more_set_headers 'X-A: b';");
+    for (of_admin, of_rest, lost) in [
+        (
+            &PASSWORD[..],
+            &[("auth-secret", "readers"), BASIC][..],
+            "auth-secret",
+        ),
+        (&[OFFICE], &[(OFFICE.0, "192.0.0.0/16")], OFFICE.0),
+        (&both, &either, "satisfy"),
+        (&either, &both, ""),
+        (&[OFFICE], &[(OFFICE.0, "192.0.2.0/25")], ""),
+        (&[(OFFICE.0, "0.0.0.0/0")], &[], ""),
+        (&[header, ("limit-rps", "5")], &[], ""),
+    ] {
+        let found = lost_guards(&host_with_guard(PATTERN, of_admin, of_rest), &json!({}));
+        let found = found.trim_start_matches("admin ");
+        assert_eq!(found, lost, "{of_admin:?} {of_rest:?}");
+    }
+
+    let exempt = host_with_guard(PATTERN, &[], &[("enable-global-auth", "false")]);
+    let config = json!({"global-auth-url": "https://login.example/"});
+    assert_eq!(lost_guards(&exempt, &config), "admin global-auth-url");
+}
+
+#[test]
+fn a_guard_that_no_longer_covers_longer_names_is_refused() {
+    let mut objects = host_with_guard("/blog/admin", &[OFFICE], &[]);
+    objects[1]["spec"]["rules"][0]["http"]["paths"][0]["pathType"] = "Prefix".into();
+    let lost = "admin ProtectionLost whitelist-source-range";
+    assert_eq!(refusals(&objects, &json!({})), lost);
+
+    // Without the guest's `use-regex`, the rule never matched `/blog/admin.php`.
+    assert_eq!(refusals(&objects[1..], &json!({})), "");
+}
+
+#[test]
+fn a_client_certificate_that_no_longer_covers_the_host_is_refused() {
+    let blog = team("blog", 2021);
+    let ca = blog.secret("ca", json!({"ca.crt": Authority::new("ca").pem()}));
+    for (scope, verify, expected) in [
+        ("paths", "on", "blog auth-tls-secret"),
+        ("paths", "optional", ""),
+        ("host", "on", ""),
+    ] {
+        let mut guest = ingress(&blog, "/blog")
+            .annotate("auth-tls-secret", "blog/ca")
+            .annotate("auth-tls-verify-client", verify)
+            .object();
+        guest["metadata"]["annotations"]["portcullis.dev/auth-tls-scope"] = scope.into();
+        let owner = ingress(&team("shop", 2020), "/");
+        let objects = [owner.object(), guest, ca.clone()];
+        assert_eq!(lost_guards(&objects, &json!({})), expected, "{scope}");
+    }
+}
+
+#[test]
+fn a_location_takes_a_guard_away_only_if_ingress_nginx_ignores_it() {
+    let location = "location /data { proxy_pass http://web.shop.svc; }";
+    for (older_snippet, expected) in [
+        (Some("add_header X-A b;"), "shop whitelist-source-range"),
+        (None, ""),
+    ] {
+        let mut site = ingress(&team("shop", 2020), "/");
+        site.annotate(OFFICE.0, OFFICE.1);
+        if let Some(snippet) = older_snippet {
+            site.annotate("server-snippet", snippet);
+        }
+        let mut newer = team("shop", 2021).route("newer", None, Some(HOST));
+        newer
+            .path("Prefix", "/new", "web")
+            .annotate(OFFICE.0, OFFICE.1)
+            .annotate("server-snippet", location);
+        let objects = [site.object(), newer.object()];
+        assert_eq!(lost_guards(&objects, &json!({})), expected);
+    }
+}
+
+#[test]
+fn the_conversion_warns_that_internal_redirects_end() {
+    let objects = [ingress(&team("shop", 2020), "/").object()];
+    let output = migrate(&objects, &json!({}), "--to=gateway-api");
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{errors}");
+    assert!(
+        errors.contains("do not follow X-Accel-Redirect"),
+        "{errors}"
+    );
+
+    // Under its own controller name, the gateway never followed them.
+    let flag = "--controller-class=portcullis.dev/ingress-controller";
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("objects.yaml"), yaml(&objects)).unwrap();
+    let mut command = portcullis();
+    command.args(["migrate", "--to=gateway-api", flag]);
+    let output = command.arg(folder.path()).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    assert!(!String::from_utf8_lossy(&output.stderr).contains("X-Accel-Redirect"));
+}
+
 #[test]
 fn an_expression_that_loses_a_match_is_refused() {
     let lost = "blog RequestLost spec.rules";
