@@ -1,4 +1,4 @@
-# podman build -f Containerfile -t portcullis:0.7.0 --build-arg COMMIT=$(git rev-parse HEAD) .
+# podman build -f Containerfile -t portcullis:0.8.0 --build-arg COMMIT=$(git rev-parse HEAD) .
 #
 # One static program, without a shell or libraries (docs/adr/0019-a-static-program-with-glibc.md). The roots of public
 # CAs are part of it. docs/containers.md describes the arguments, and e2e/image tests the result.
@@ -84,7 +84,7 @@ FROM scratch
 # .ci/build-image replaces the `build` stage with a build context of the same name.
 COPY --from=build /out/image/ /
 ARG COMMIT
-ARG VERSION=0.7.0
+ARG VERSION=0.8.0
 # The URL of the repository.
 ARG SOURCE=""
 LABEL org.opencontainers.image.title="Portcullis" \

@@ -7,7 +7,7 @@ name: portcullis-example
 
 services:
   gateway:
-    image: portcullis:0.7.0
+    image: portcullis:0.8.0
     # Compose compiles the image if it does not exist yet.
     pull_policy: never
     build:

@@ -18,4 +18,4 @@ labels:
     app.kubernetes.io/part-of: portcullis
 images:
 - name: portcullis
-  newTag: 0.7.0
+  newTag: 0.8.0

@@ -10,4 +10,4 @@ resources:
 - network-policy.yaml
 images:
 - name: portcullis
-  newTag: 0.7.0
+  newTag: 0.8.0

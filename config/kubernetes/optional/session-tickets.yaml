@@ -64,7 +64,7 @@ spec:
             seccompProfile: { type: RuntimeDefault }
           containers:
           - name: rotate
-            image: portcullis:0.7.0
+            image: portcullis:0.8.0
             args: [tickets, rotate, --secret=$(POD_NAMESPACE)/portcullis-session-tickets, --keep=3]
             env:
             - name: POD_NAMESPACE

@@ -30,6 +30,7 @@ pub mod fuzz;
 pub mod grpc;
 pub mod handshake_cause;
 pub mod http_exchange;
+pub mod ip;
 pub mod message;
 pub mod names;
 pub mod object_status;

@@ -273,7 +273,13 @@ impl MigrateArgs {
         };
         let class = self.ingress_class.clone();
         let controller = self.controller_class.clone();
-        let installation = Installation::read(&input, values, class, controller).await?;
+        let mut installation = Installation::read(&input, values, class, controller).await?;
+
+        // A conversion can also be for a gateway that has never replaced ingress-nginx.
+        if self.convert.to.is_some() && !installation.is_known() {
+            let settings = &mut installation.settings;
+            settings.ingress_nginx_behavior = Some(settings.controller_class.contains("nginx"));
+        }
 
         let policies = match &input {
             MigrationInput::Cluster(api) => policies::in_cluster(api).await,

@@ -804,6 +804,20 @@ fn check_lists_the_gateways_that_become_internal() {
 }
 
 #[test]
+fn check_lists_the_behavior_of_ingress_nginx_under_another_name() {
+    let manifests = service("web", &[]);
+    for (name, is_on, count) in [
+        ("k8s.io/internal-ingress-nginx", true, 1),
+        ("k8s.io/internal-ingress-nginx", false, 0),
+        ("k8s.io/ingress-nginx", true, 0),
+    ] {
+        let settings = format!("controller-class: {name}\ningress-nginx-behavior: {is_on}");
+        let found = changes_with(&manifests, &settings, &[]);
+        assert_eq!(count_with(&found, "Guards now"), count, "{found:#?}");
+    }
+}
+
+#[test]
 fn check_does_not_call_a_route_closed_that_the_cluster_will_complete() {
     let closed = |manifests: &str, flags: &[&str]| {
         count_with(&changes_with(manifests, "hsts: false", flags), "closed")

@@ -114,6 +114,11 @@ impl Installation {
         })
     }
 
+    /// Returns whether the input has the controller's workload or its values.
+    pub fn is_known(&self) -> bool {
+        self.has_values || self.deployed.is_some()
+    }
+
     /// Compiles the input's objects as this installation's gateway would.
     pub async fn examine(&self, input: MigrationInput) -> anyhow::Result<OfflineGateway> {
         let mut settings = self.settings.clone();
@@ -125,7 +130,7 @@ impl Installation {
 
             // Without a known controller, the files are treated like a manifest folder, in which
             // all objects are meant for this gateway.
-            if !self.has_values && self.deployed.is_none() {
+            if !self.is_known() {
                 settings.source = SourceKind::Directory;
             }
         }

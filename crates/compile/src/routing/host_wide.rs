@@ -3,7 +3,7 @@
 //! limited to paths.
 //!
 //! The exception is a guest's requirement for client certificates. It covers the whole host with
-//! `auth-tls-scope: host`, which is the default under the ingress-nginx controller class.
+//! `auth-tls-scope: host`, which is the default with `ingress-nginx-behavior`.
 
 mod guest_snippets;
 mod guests;

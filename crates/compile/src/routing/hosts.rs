@@ -384,8 +384,8 @@ impl<'a> IngressHostCompiler<'a> {
         false
     }
 
-    /// Applies the `app-root` annotation of the set that serves `/`. With the ingress-nginx
-    /// controller class, the oldest permitted `app-root` applies, whichever set serves `/`.
+    /// Applies the `app-root` annotation of the set that serves `/`. With
+    /// `ingress-nginx-behavior`, the oldest permitted `app-root` applies, whichever set serves `/`.
     fn redirect_root(
         &self,
         ingresses: &HostIngresses<'a, '_>,

@@ -43,7 +43,7 @@ super::generate::topic! {
     controller_class: String = "portcullis.dev/ingress-controller".into(),
         Restart("the watch scope is fixed when a source starts"), None, "k8s.io/ingress-nginx";
     /// Makes Ingresses [behave as in
-    /// ingress-nginx](nginx-behavior.md#with-the-controller-class-of-ingress-nginx), including
+    /// ingress-nginx](nginx-behavior.md#the-behavior-of-ingress-nginx), including
     /// which paths their guards cover. Default: `true` if `controller-class` is
     /// `k8s.io/ingress-nginx`, or if the gateway is started as `/nginx-ingress-controller`.
     ingress_nginx_behavior: Option<bool> = None,

@@ -129,6 +129,10 @@ fn ingress_nginx_defaults_are_written_unless_overridden() {
         .remove("failurePolicy");
     let (_, _, values) = migrate_installation(NO_OBJECTS, "{}");
     assert_eq!(values["ingressNginxDefaults"], true);
+    assert_eq!(
+        values["controller"]["config"]["ingress-nginx-behavior"],
+        "true"
+    );
     for (key, default) in defaults["controller"].as_object().unwrap() {
         assert!(
             ["config", "ingressClassResource"].contains(&&**key)

@@ -2,6 +2,8 @@
 
 use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason, Severity};
 use portcullis_base::names::HostPattern;
+use portcullis_settings::Settings;
+use portcullis_settings::flags::NGINX_CONTROLLER;
 use portcullis_settings::gateway_addresses::GatewayAddresses;
 use portcullis_store::objects::foreign_policy::{PolicyPurpose, TargetSelection};
 use portcullis_store::objects::gateway::load_balancer::{SERVICE_TYPE, SOURCE_RANGES, is_internal};
@@ -33,6 +35,7 @@ pub(super) fn changes(examined: &OfflineGateway) -> Vec<Diagnostic> {
         }
     }
 
+    found.extend(of_nginx_behavior(&examined.compiled.snapshot.settings));
     found.sort();
     found.dedup();
     found
@@ -41,6 +44,20 @@ pub(super) fn changes(examined: &OfflineGateway) -> Vec<Diagnostic> {
 fn changed(examined: &OfflineGateway, object: ObjectRef, message: String) -> Diagnostic {
     let finding = Finding::warning(Reason::ChangedByUpgrade, message);
     examined.origins.locate(finding.at(object, ""))
+}
+
+fn of_nginx_behavior(settings: &Settings) -> Option<Diagnostic> {
+    if !settings.is_nginx() || settings.controller_class == NGINX_CONTROLLER {
+        return None;
+    }
+    Some(Diagnostic::general(
+        Severity::Warning,
+        "ingress-nginx-behavior",
+        Reason::ChangedByUpgrade,
+        "version 0.7 ignored the behavior of ingress-nginx under this controller name. Guards now \
+         cover more paths, and TCP and UDP services skip the global address lists. To keep the \
+         old behavior, set this to false",
+    ))
 }
 
 /// Describes the change if `diagnostic` warns about a guard for which version 0.7 closed routes.

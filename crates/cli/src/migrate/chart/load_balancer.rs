@@ -4,6 +4,8 @@ use std::net::IpAddr;
 
 use anyhow::{bail, ensure};
 use portcullis_base::diagnostics::{Diagnostic, Reason};
+use portcullis_base::ip::is_private;
+use portcullis_store::objects::gateway::load_balancer::is_internal;
 use serde_json::{Value, json};
 
 use super::exclusive::reserves_address;
@@ -144,7 +146,7 @@ fn may_become_public<'a>(service: &Value, assigned: impl IntoIterator<Item = &'a
         if reserves_address(&key, &value) {
             names_load_balancer |= key.ends_with("id");
             fixed.extend(value.split(',').map(String::from));
-        } else if keeps_private(&key, &value) {
+        } else if is_internal(&key, &value) {
             return false;
         }
     }
@@ -158,20 +160,4 @@ fn may_become_public<'a>(service: &Value, assigned: impl IntoIterator<Item = &'a
         .filter_map(|address| address.as_str()?.parse().ok());
     let is_known_as_public = assigned.any(|address| !is_private(address));
     fixed.into_iter().any(is_private) || names_load_balancer && !is_known_as_public
-}
-
-/// Returns whether an annotation requests an internal load balancer, or an address from a pool.
-fn keeps_private(key: &str, value: &str) -> bool {
-    let value = value.to_ascii_lowercase();
-    key.ends_with("/address-pool")
-        || key.contains("internal") && value != "false"
-        || ["internal", "intranet"].contains(&&*value)
-}
-
-fn is_private(address: IpAddr) -> bool {
-    match address {
-        // The second range is the shared address space of RFC 6598, which VPNs use.
-        IpAddr::V4(v4) => v4.is_private() || matches!(v4.octets(), [100, 64..=127, ..]),
-        IpAddr::V6(v6) => v6.is_unique_local(),
-    }
 }

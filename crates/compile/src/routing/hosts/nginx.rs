@@ -1,4 +1,4 @@
-//! Path semantics of ingress-nginx. Most apply only with its controller class.
+//! Path semantics of ingress-nginx. Most apply only with `ingress-nginx-behavior`.
 
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ impl<'a> IngressHostCompiler<'a> {
     /// Returns the set whose annotations apply to paths without a rule: the owner's oldest set.
     /// Sets with only ACME challenges come last.
     ///
-    /// Outside the ingress-nginx controller class, that set counts only if it redirects the host
+    /// Without `ingress-nginx-behavior`, that set counts only if it redirects the host
     /// through a rule without paths.
     pub(super) fn covering_set(
         &self,

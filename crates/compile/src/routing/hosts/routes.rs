@@ -355,8 +355,8 @@ impl<'a> IngressHostCompiler<'a> {
             .host
             .as_ref()
             .and_then(|host| host.of(&rule.answer));
-        // As in ingress-nginx, a target that equals the rule's path is not a rewrite. With the
-        // ingress-nginx controller class, a `Prefix` path gains a trailing slash before that
+        // As in ingress-nginx, a target that equals the rule's path is not a rewrite. With
+        // `ingress-nginx-behavior`, a `Prefix` path gains a trailing slash before that
         // comparison, so the two differ.
         let gains_slash = self.adds_slash(set, rule);
         let target = rewriting

@@ -3,9 +3,10 @@
 use std::net::IpAddr;
 
 use portcullis_base::fields::Fields;
+use portcullis_base::ip::is_private;
 
 use crate::exchange::headers::forwarded::{
-    ForwardedInfo, forwarded_https, forwarded_info, is_private, is_trusted, listed_addresses,
+    ForwardedInfo, forwarded_https, forwarded_info, is_trusted, listed_addresses,
 };
 use crate::pipeline::settings::RequestSettings;
 

@@ -2,6 +2,7 @@
 
 use http::uri::PathAndQuery;
 use http::{HeaderValue, StatusCode, Uri};
+use portcullis_base::ip::is_private;
 use portcullis_base::names::canonical_host;
 use portcullis_snapshot::routing::hosts::{HostConfig, Route, RouteAction};
 use portcullis_snapshot::routing::redirects::{Redirect, RedirectScope, RequestedUrl};
@@ -9,7 +10,7 @@ use portcullis_snippets::request_text::RequestValues;
 use portcullis_telemetry::reasons::Reason;
 
 use super::view::RouteView;
-use crate::exchange::headers::forwarded::{forwarded_https, is_private};
+use crate::exchange::headers::forwarded::forwarded_https;
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
 use crate::pipeline::responses;

@@ -4,9 +4,9 @@
 //! Service. Many other programs write annotations there, so only known keys count (ADR 102).
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use ipnet::IpNet;
+use portcullis_base::ip::is_private;
 
 use super::Gateway;
 
@@ -74,23 +74,13 @@ impl PublicValue {
             Self::Word(word) => value.eq_ignore_ascii_case(word),
             Self::Never => false,
             Self::AllClients => items.any(|item| item == "0.0.0.0/0"),
-            Self::PublicAddresses => items.all(|item| item.parse().is_ok_and(is_public)),
+            Self::PublicAddresses => items.all(|item| item.parse().is_ok_and(|ip| !is_private(ip))),
             Self::PublicPool => {
                 let words = Vec::from_iter(value.split(['-', '.', '_']));
                 let has = |any: &[&str]| words.iter().any(|word| any.contains(word));
                 has(&["public", "external", "internet"]) && !has(&["no", "non", "not"])
             }
         }
-    }
-}
-
-fn is_public(address: IpAddr) -> bool {
-    match address {
-        // 100.64.0.0/10 is the shared address space of RFC 6598, which VPNs use too.
-        IpAddr::V4(address) => {
-            !address.is_private() && !matches!(address.octets(), [100, 64..128, ..])
-        }
-        IpAddr::V6(address) => !address.is_unique_local(),
     }
 }
 
