@@ -230,7 +230,7 @@ fn create_apps(plane: &ControlPlane) {
 }
 
 /// Runs the report, which must name exactly these policies, and then the commands that it prints.
-fn fix_policies(operator: &mut Operator<'_>, report_command: &str, expected: [&str; 2]) {
+fn fix_policies(operator: &mut Operator<'_>, report_command: &str, expected: &[&str]) {
     let report = operator.try_run(report_command).unwrap_err();
     let fixes = printed(&report, "NETWORK POLICIES");
     assert_eq!(fixes.len(), expected.len(), "{report}");
@@ -262,7 +262,7 @@ fn move_public(company: &mut Company<'_>, operator: &mut Operator<'_>) {
     fix_policies(
         operator,
         report,
-        ["ingress-nginx/from-clients", "shop/from-ingress"],
+        &["ingress-nginx/from-clients", "shop/from-ingress"],
     );
     company.check("the report");
 
@@ -329,7 +329,11 @@ fn move_internal(company: &mut Company<'_>, operator: &mut Operator<'_>) {
     fix_policies(
         operator,
         report,
-        ["ingress-nginx/from-clients", "payroll/from-ingress"],
+        &[
+            "ingress-nginx/from-clients",
+            "payroll/from-ingress",
+            "shop/from-ingress",
+        ],
     );
 
     let output = operator.run(&format!(
