@@ -284,7 +284,11 @@ fn move_public(company: &mut Company<'_>, operator: &mut Operator<'_>) {
     operator.try_run(switch).unwrap_err();
     company.check("a switch before the installation");
 
-    for block in [install, forward, compare, &check_nodes] {
+    let notes = operator.run(install);
+    assert!(!notes.contains("WARNING"), "{notes}");
+    company.check(install);
+
+    for block in [forward, compare, &check_nodes] {
         operator.run(block);
         company.check(block);
     }
@@ -301,13 +305,28 @@ fn move_public(company: &mut Company<'_>, operator: &mut Operator<'_>) {
         (switch, "portcullis"),
         (switch_back, "ingress-nginx"),
         (switch, "portcullis"),
-        (remove, "portcullis"),
     ] {
         operator.run(block);
         company.selected.insert(PUBLIC, release);
         company.check(block);
     }
 
+    // An operator who returns later gets the remaining steps again.
+    let later = operator.run(&write_values.replace("values.yaml", "later.yaml"));
+    assert_eq!(printed(&later, "STEPS")[1..], steps[3..]);
+
+    // A parent chart can add objects to the release.
+    let secret = "kubectl -n ingress-nginx annotate secret wildcard";
+    operator.run(&format!(
+        "kubectl -n ingress-nginx create secret generic wildcard
+         {secret} meta.helm.sh/release-name=ingress-nginx"
+    ));
+    let error = operator.try_run(remove).unwrap_err();
+    assert!(error.contains("Secret wildcard is not part of"), "{error}");
+    operator.run(&format!("{secret} helm.sh/resource-policy=keep"));
+
+    operator.run(remove);
+    company.check(remove);
     company.check_without("ingress-nginx");
 
     // A pod that starts now has nothing that its predecessor could have cached.

@@ -806,14 +806,27 @@ fn check_lists_the_gateways_that_become_internal() {
 #[test]
 fn check_lists_the_behavior_of_ingress_nginx_under_another_name() {
     let manifests = service("web", &[]);
-    for (name, is_on, count) in [
-        ("k8s.io/internal-ingress-nginx", true, 1),
-        ("k8s.io/internal-ingress-nginx", false, 0),
-        ("k8s.io/ingress-nginx", true, 0),
+    for (name, setting, count) in [
+        (
+            "k8s.io/internal-ingress-nginx",
+            "ingress-nginx-behavior: true",
+            1,
+        ),
+        ("k8s.io/internal-ingress-nginx", "", 1),
+        (
+            "k8s.io/internal-ingress-nginx",
+            "ingress-nginx-behavior: false",
+            0,
+        ),
+        ("k8s.io/ingress-nginx", "", 0),
+        ("portcullis.dev/ingress-controller-internal", "", 0),
     ] {
-        let settings = format!("controller-class: {name}\ningress-nginx-behavior: {is_on}");
-        let found = changes_with(&manifests, &settings, &[]);
-        assert_eq!(count_with(&found, "Guards now"), count, "{found:#?}");
+        let found = changes_with(
+            &manifests,
+            &format!("controller-class: {name}\n{setting}"),
+            &[],
+        );
+        assert_eq!(count_with(&found, "skip the global"), count, "{found:#?}");
     }
 }
 

@@ -55,7 +55,10 @@ a class that exists keeps its value. Otherwise the class .usualClass gets .usual
 {{- $helm := default dict .metadata.annotations }}
 {{- $owner := printf "%s/%s" (get $helm "meta.helm.sh/release-namespace") (get $helm "meta.helm.sh/release-name") }}
 {{- $controller := .spec.controller | default .spec.controllerName }}
-{{- if and (has $controller $own) (not (has $owner (list "/" $release))) }}
+{{- /* After a migration, the release is meant to serve the class that another chart has created. */}}
+{{- $isOfOtherChart := not (hasPrefix "portcullis-" (dig "labels" "helm.sh/chart" "" .metadata)) }}
+{{- $isTakenOver := and (eq $kind "IngressClass") $isOfOtherChart (not $.Values.controller.ingressClassResource.enabled) }}
+{{- if and (has $controller $own) (not (has $owner (list "/" $release))) (not $isTakenOver) }}
 - {{ $kind }} {{ .metadata.name }} of the release {{ $owner }} has the controller {{ $controller }}
 {{- end }}
 {{- end }}

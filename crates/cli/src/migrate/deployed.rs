@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::controller::{NginxController, strings};
 use super::input::MigrationInput;
 use super::network_policies::NetworkPolicies;
+use super::release::Release;
 use super::services::{GatewayPorts, OldService};
 use super::workload::{Labels, Workload, name, namespace};
 use crate::examine::listing::{CONFIG_MAPS, SERVICES, WEBHOOKS};
@@ -38,6 +39,7 @@ impl Deployed {
     pub async fn read(
         input: &MigrationInput,
         controller: &NginxController,
+        release: &Release,
         ports: &GatewayPorts<'_>,
     ) -> anyhow::Result<Option<Self>> {
         let Some(workload) = controller.workload.clone() else {
@@ -50,10 +52,10 @@ impl Deployed {
 
         let mut services: Vec<_> = objects
             .iter()
-            .filter_map(|object| OldService::read(object, &workload, ports))
+            .filter_map(|object| OldService::read(object, &workload, release, ports))
             .collect();
         let mut selected_labels = workload.selector();
-        selected_labels.extend(services.iter().flat_map(OldService::selector));
+        selected_labels.extend(services.iter().flat_map(|service| service.selector.clone()));
         let webhooks = read_webhooks(input, &workload, &services).await;
 
         services.retain(OldService::carries_traffic);

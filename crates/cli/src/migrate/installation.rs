@@ -97,7 +97,8 @@ impl Installation {
             settings: &settings,
             streams: values.stream_ports(),
         };
-        let deployed = Deployed::read(input, &controller, &ports).await?;
+        let release = Release::for_class(&class_name);
+        let deployed = Deployed::read(input, &controller, &release, &ports).await?;
         let services = deployed.iter().flat_map(|deployed| &deployed.services);
         differences.extend(services.flat_map(OldService::lost_ports));
 
@@ -106,7 +107,7 @@ impl Installation {
             deployed,
             values,
             has_values,
-            release: Release::for_class(&class_name),
+            release,
             class_name,
             ingress_classes,
             settings,
@@ -158,7 +159,7 @@ impl Installation {
         };
 
         for service in &deployed.services {
-            if selects(&service.selector(), &self.release.selector()) {
+            if selects(&service.selector, &self.release.selector()) {
                 let message = "would select the new pods as soon as they start. Add a label of \
                                ingress-nginx to its selector";
                 let field = format!("Service {}", service.name());

@@ -23,7 +23,7 @@ pub(super) struct PolicyProblem {
     pub namespace: String,
     pub name: String,
     pub message: &'static str,
-    /// The command that extends the policy to the new pods.
+    /// The command that makes the policy treat both kinds of pods alike.
     pub command: String,
 }
 
@@ -130,6 +130,13 @@ impl NetworkPolicies {
                 continue;
             }
 
+            if self.excludes_only_old_pods(policy, new_labels) {
+                report(
+                    "excludes the pods of ingress-nginx, but not the new pods. Exclude them too:",
+                    format!("{kubectl} edit networkpolicy {}", shell(&policy.name)),
+                );
+            }
+
             let patch = self.missing_peers(policy, new_labels, release);
             if !patch.is_empty() {
                 let (name, patch) = (shell(&policy.name), shell(json!(patch).to_string()));
@@ -151,6 +158,15 @@ impl NetworkPolicies {
                 && other.spec.egress == policy.spec.egress
         };
         self.applies_to(policy, &self.old_labels) && !self.all.iter().any(is_equivalent)
+    }
+
+    /// Returns whether a rule allows the new pods only because they lack a label of the old ones.
+    fn excludes_only_old_pods(&self, policy: &Policy, new_labels: &Labels) -> bool {
+        policy.rules().iter().any(|rule| {
+            self.allows(policy, rule, new_labels)
+                && self.allows(policy, rule, &Labels::new())
+                && !self.allows(policy, rule, &self.old_labels)
+        })
     }
 
     /// Returns a JSON patch that adds the new pods to each rule that allows only the old ones.

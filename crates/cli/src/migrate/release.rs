@@ -38,6 +38,11 @@ impl Release {
             .map(|(key, value)| (key.into(), value.into()))
             .collect()
     }
+
+    /// Returns a label for the old and the new pods, with which a Service can select both.
+    pub fn shared_label(&self) -> Labels {
+        Labels::from([("portcullis.dev/migration".into(), self.name.clone())])
+    }
 }
 
 /// Starts the command lines of kubectl and Helm, for the cluster that was read.

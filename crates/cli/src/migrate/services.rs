@@ -5,7 +5,8 @@ use portcullis_settings::Settings;
 use serde_json::Value;
 
 use super::controller::{difference, strings};
-use super::workload::{Labels, Workload, name, selects};
+use super::release::Release;
+use super::workload::{INSTANCE_LABEL, Labels, Workload, name, selects};
 
 /// The ports on which both gateways accept clients.
 pub(super) struct GatewayPorts<'a> {
@@ -80,18 +81,33 @@ impl ServicePort {
     }
 }
 
-/// A Service that selects the ingress-nginx pods.
+/// A Service that selects the ingress-nginx pods, or did until its switch.
 pub(super) struct OldService {
     pub object: Value,
     /// In the order of the Service's list.
     pub ports: Vec<ServicePort>,
+    /// The selector for the ingress-nginx pods.
+    pub selector: Labels,
+    pub is_switched: bool,
 }
 
 impl OldService {
-    /// Returns `None` if the Service does not select the workload's pods.
-    pub fn read(object: &Value, workload: &Workload, ports: &GatewayPorts<'_>) -> Option<Self> {
+    /// Returns `None` if the Service is for other pods, or belongs to `release`.
+    pub fn read(
+        object: &Value,
+        workload: &Workload,
+        release: &Release,
+        ports: &GatewayPorts<'_>,
+    ) -> Option<Self> {
         let spec = &object["spec"];
-        if !selects(&strings(&spec["selector"]), &workload.pod_labels()) {
+        let mut selector = strings(&spec["selector"]);
+
+        let is_new = object["metadata"]["labels"][INSTANCE_LABEL] == release.name;
+        let is_switched =
+            !is_new && [release.selector(), release.shared_label()].contains(&selector);
+        if is_switched {
+            selector = workload.selector();
+        } else if !selects(&selector, &workload.pod_labels()) {
             return None;
         }
 
@@ -101,15 +117,13 @@ impl OldService {
                 .map(|port| ServicePort::read(port, workload, ports))
                 .collect(),
             object: object.clone(),
+            selector,
+            is_switched,
         })
     }
 
     pub fn name(&self) -> &str {
         name(&self.object)
-    }
-
-    pub fn selector(&self) -> Labels {
-        strings(&self.object["spec"]["selector"])
     }
 
     pub fn annotations(&self) -> Labels {

@@ -52,8 +52,11 @@ pub(super) struct Move<'a> {
 impl Move<'_> {
     pub fn steps(&self) -> Vec<Step> {
         let services = &self.deployed.services;
-        let mut steps = vec![self.install(), self.forward_ports(), self.compare()];
+        let mut steps = Vec::new();
 
+        if !services.iter().any(|service| service.is_switched) {
+            steps.extend([self.install(), self.forward_ports(), self.compare()]);
+        }
         if services.iter().any(OldService::is_node_local) {
             steps.push(self.check_nodes());
         }
@@ -163,11 +166,7 @@ impl Move<'_> {
     }
 
     fn select_both(&self) -> Step {
-        let shared = Labels::from([(
-            "portcullis.dev/migration".into(),
-            self.installation.release.name.clone(),
-        )]);
-
+        let shared = self.installation.release.shared_label();
         let mut commands = vec![self.check_ready()];
         for selector in self.both_selectors() {
             let (kubectl, selector, label) = (self.kubectl(), list(&selector), list(&shared));
@@ -209,7 +208,7 @@ impl Move<'_> {
         Step::new(
             "Only if something fails, switch back.",
             services
-                .map(|old| self.select(old, &old.selector()))
+                .map(|old| self.select(old, &old.selector))
                 .collect(),
         )
     }

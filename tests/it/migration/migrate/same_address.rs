@@ -156,6 +156,14 @@ fn the_new_pods_are_like_the_old_ones_but_get_no_traffic() {
 }
 
 #[test]
+fn a_sidecar_is_reported() {
+    let mut cluster = Cluster::new();
+    let containers = cluster.pod()["spec"]["containers"].as_array_mut().unwrap();
+    containers.push(json!({"name": "login"}));
+    assert_eq!(cluster.migrate(&[]).settings(), ["container login"]);
+}
+
+#[test]
 fn without_the_old_service_there_is_no_load_balancer() {
     let mut cluster = Cluster::new();
     cluster.service["spec"]["selector"] = json!({"app": "other"});

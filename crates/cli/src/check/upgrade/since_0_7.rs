@@ -46,17 +46,29 @@ fn changed(examined: &OfflineGateway, object: ObjectRef, message: String) -> Dia
     examined.origins.locate(finding.at(object, ""))
 }
 
+/// Version 0.7 had the behavior of ingress-nginx only under its usual controller name.
 fn of_nginx_behavior(settings: &Settings) -> Option<Diagnostic> {
-    if !settings.is_nginx() || settings.controller_class == NGINX_CONTROLLER {
+    let name = &settings.controller_class;
+    if name == NGINX_CONTROLLER {
         return None;
     }
+
+    // The chart writes the setting during the upgrade, so it is still unset here.
+    let cause = match settings.ingress_nginx_behavior {
+        Some(true) => "this is now on",
+        None if !name.starts_with("portcullis.dev/") => {
+            "if you use the chart's ingress-nginx.yaml, the upgrade turns this on"
+        }
+        Some(false) | None => return None,
+    };
     Some(Diagnostic::general(
         Severity::Warning,
         "ingress-nginx-behavior",
         Reason::ChangedByUpgrade,
-        "version 0.7 ignored the behavior of ingress-nginx under this controller name. Guards now \
-         cover more paths, and TCP and UDP services skip the global address lists. To keep the \
-         old behavior, set this to false",
+        format!(
+            "{cause}. Guards then cover more paths, but TCP and UDP services skip the global \
+             address lists. To keep the behavior of version 0.7, set this to false"
+        ),
     ))
 }
 

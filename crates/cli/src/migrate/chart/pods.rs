@@ -1,9 +1,10 @@
 //! Values that make the new pods run where, and as often as, the ingress-nginx pods do.
 
+use portcullis_base::diagnostics::{Diagnostic, Reason};
 use serde_json::{Value, json};
 
-use super::ChartValues;
-use crate::migrate::controller::strings;
+use super::{ChartValues, is_set};
+use crate::migrate::controller::{difference, string, strings};
 use crate::migrate::deployed::Deployed;
 use crate::migrate::release::Release;
 use crate::migrate::workload::{Labels, SELECTOR_LABELS, Workload};
@@ -63,6 +64,24 @@ impl ChartValues {
 
         let annotations = without_bookkeeping(&pod["metadata"]["annotations"]);
         self.copy("controller.podAnnotations", &json!(annotations));
+    }
+
+    /// Reports the workload's other containers, unless the values have some.
+    pub(super) fn missing_sidecars(&self, workload: &Workload) -> Vec<Diagnostic> {
+        let mut found = Vec::new();
+        if is_set(self.get("controller.extraContainers")) {
+            return found;
+        }
+
+        for container in workload.containers() {
+            if container != workload.controller() {
+                let field = format!("container {}", string(&container["name"]));
+                let message = "is not copied: add it with --values or controller.extraContainers, \
+                               and switch any Service that leads only to its ports";
+                found.push(difference(field, Reason::UnsupportedValue, message.into()));
+            }
+        }
+        found
     }
 
     /// Sets a value, unless `value` is empty.

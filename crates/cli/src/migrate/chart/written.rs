@@ -62,6 +62,7 @@ impl ChartValues {
 
         if let Some(deployed) = deployed {
             values.copy_pods(deployed);
+            differences.extend(values.missing_sidecars(&deployed.workload));
         }
         let selected = deployed.map(|deployed| deployed.selected_labels.clone());
         differences.extend(values.separate(&selected.unwrap_or_default()));

@@ -38,8 +38,8 @@ impl Invocation<'_> {
 }
 
 impl MigrationReport {
-    /// Returns the conclusion and the next command.
-    pub(super) fn next_step(&self, invocation: &Invocation<'_>) -> (String, String) {
+    /// Returns the conclusion, and the next command unless the report lists steps.
+    pub(super) fn next_step(&self, invocation: &Invocation<'_>) -> (String, Option<String>) {
         // `--write-values` never overwrites its file, so it would fail the second time.
         let again = invocation.without(&["--write-values"]);
 
@@ -56,14 +56,14 @@ impl MigrationReport {
         if !self.unread.is_empty() {
             return (
                 "The report is incomplete: correct the input under NOT READ, then run:".into(),
-                again,
+                Some(again),
             );
         }
         if self.is_failure() {
             return (
                 "Requests would fail after the move: correct the causes at the top, then run:"
                     .into(),
-                again,
+                Some(again),
             );
         }
         if self.ingresses.is_empty() {
@@ -81,15 +81,15 @@ impl MigrationReport {
         let Some(file) = invocation.written_values else {
             return (
                 format!("{start} create the values for the chart:"),
-                format!("{again} --write-values {}-values.yaml", invocation.release),
+                Some(format!(
+                    "{again} --write-values {}-values.yaml",
+                    invocation.release
+                )),
             );
         };
 
-        if let Some(command) = self.steps.first().and_then(|step| step.commands.first()) {
-            return (
-                format!("{start} follow the steps above. The first ends with:"),
-                command.clone(),
-            );
+        if !self.steps.is_empty() {
+            return (format!("{start} follow the steps above."), None);
         }
 
         let mut conclusion = format!("{start} add your image to the values and install the chart");
@@ -103,16 +103,16 @@ impl MigrationReport {
             "helm install {release} {CHART} -n {release} --create-namespace -f {}",
             shell(file)
         );
-        (conclusion, command)
+        (conclusion, Some(command))
     }
 
-    fn step_without_ingresses(&self, invocation: &Invocation<'_>) -> (String, String) {
+    fn step_without_ingresses(&self, invocation: &Invocation<'_>) -> (String, Option<String>) {
         if let Some(other) = self.skipped.iter().find(|other| !other.class.is_empty()) {
             let command =
                 invocation.without(&["--write-values", "--ingress-class", "--controller-class"]);
             return (
                 "No Ingress has the class of ingress-nginx: if yours has another name, run:".into(),
-                format!("{command} --ingress-class {}", shell(&other.class)),
+                Some(format!("{command} --ingress-class {}", shell(&other.class))),
             );
         }
 
@@ -123,7 +123,7 @@ impl MigrationReport {
         };
         (
             "No ingress-nginx Ingresses were found: to check the current cluster, run:".into(),
-            command.into(),
+            Some(command.into()),
         )
     }
 }

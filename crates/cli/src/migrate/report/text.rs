@@ -79,7 +79,9 @@ impl MigrationReport {
 
         let (conclusion, command) = self.next_step(invocation);
         page.text.line(conclusion);
-        page.text.line(format!("  {command}"));
+        if let Some(command) = command {
+            page.text.line(format!("  {command}"));
+        }
         page.text
     }
 

@@ -11,7 +11,7 @@ use std::fmt;
 use portcullis_base::diagnostics::{Effect, Reason, quoted};
 use portcullis_settings::Settings;
 use portcullis_settings::gateway_addresses::GatewayAddresses;
-use portcullis_store::objects::gateway::load_balancer::is_internal;
+use portcullis_store::objects::gateway::load_balancer::{is_internal, requests_internal};
 use portcullis_store::objects::{Gateway, Metadata};
 use portcullis_store::{Changes, Store};
 
@@ -179,7 +179,7 @@ fn missing_entries<'a>(gateway: &'a Gateway, service: Option<&Metadata>) -> Vec<
         }
     }
     for (key, value) in gateway.own_internal_annotations() {
-        if annotations.get(key) != Some(value) {
+        if annotations.get(key) != Some(value) || !requests_internal(annotations, key) {
             missing.push(ServiceEntry::OwnAnnotation(key));
         }
     }

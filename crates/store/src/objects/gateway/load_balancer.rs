@@ -13,6 +13,12 @@ use super::Gateway;
 pub const SERVICE_TYPE: &str = "networking.istio.io/service-type";
 pub const SOURCE_RANGES: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
 
+const AWS_TYPE: &str = "service.beta.kubernetes.io/aws-load-balancer-type";
+const AWS_SCHEMES: [&str; 2] = [
+    "service.beta.kubernetes.io/aws-load-balancer-scheme",
+    "service.beta.kubernetes.io/aws-load-balancer-internal",
+];
+
 /// The values of an annotation that leave a load balancer public. Any other value counts as
 /// internal, so that a misspelled one exposes nothing.
 #[derive(Clone, Copy)]
@@ -92,6 +98,19 @@ pub fn is_internal(key: &str, value: &str) -> bool {
     !value.is_empty() && known.any(|(_, public)| !public.matches(value))
 }
 
+/// Returns whether the annotation `key` requests an internal load balancer, given the others.
+pub fn requests_internal(annotations: &BTreeMap<String, String>, key: &str) -> bool {
+    let Some(value) = annotations.get(key) else {
+        return false;
+    };
+
+    // These values select the AWS Load Balancer Controller, whose default scheme is internal.
+    if key == AWS_TYPE && ["external", "nlb-ip"].contains(&value.trim()) {
+        return !AWS_SCHEMES.iter().any(|key| annotations.contains_key(*key));
+    }
+    is_internal(key, value)
+}
+
 /// Returns the networks in `requested`, a value of [`SOURCE_RANGES`], that `limit` also allows. An
 /// empty `limit` allows all clients, as in a Service, but an empty result allows none.
 pub fn source_ranges(requested: &str, limit: &[String]) -> Vec<String> {
@@ -117,8 +136,10 @@ impl Gateway {
     /// Returns the entries of `metadata.annotations` that request an internal load balancer. An
     /// entry with the same key in `spec.infrastructure` takes precedence.
     pub fn own_internal_annotations(&self) -> impl Iterator<Item = (&String, &String)> {
-        self.metadata.annotations.iter().filter(|(key, value)| {
-            is_internal(key, value) && !self.service_annotations.contains_key(*key)
+        let mut all = self.metadata.annotations.clone();
+        all.extend(self.service_annotations.clone());
+        self.metadata.annotations.iter().filter(move |(key, _)| {
+            requests_internal(&all, key) && !self.service_annotations.contains_key(*key)
         })
     }
 
@@ -152,6 +173,22 @@ fn has_known_prefix(key: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_aws_controller_is_internal_unless_a_scheme_is_stated() {
+        let requests = |entries: &[(&str, &str)]| {
+            let entries = entries
+                .iter()
+                .map(|&(key, value)| (key.into(), value.into()));
+            requests_internal(&entries.collect(), AWS_TYPE)
+        };
+        assert!(requests(&[(AWS_TYPE, "external")]));
+        assert!(!requests(&[
+            (AWS_TYPE, "external"),
+            (AWS_SCHEMES[0], "internet-facing")
+        ]));
+        assert!(!requests(&[(AWS_TYPE, "nlb")]));
+    }
 
     #[test]
     fn only_a_public_value_of_a_known_key_is_public() {

@@ -106,6 +106,21 @@ fn a_second_policy_can_allow_the_new_pods() {
 }
 
 #[test]
+fn a_rule_that_excludes_only_the_old_pods_is_named() {
+    for (key, value, is_named) in [("app", "old", true), ("tier", "front", false)] {
+        let others =
+            json!({"matchExpressions": [{"key": key, "operator": "NotIn", "values": [value]}]});
+        let spec =
+            json!({"ingress": [{"from": [{"namespaceSelector": {}, "podSelector": others}]}]});
+        assert_eq!(
+            named(&[policy("shop", "others", spec)]) == ["others"],
+            is_named,
+            "{key}"
+        );
+    }
+}
+
+#[test]
 fn a_policy_for_the_old_pods_needs_a_copy() {
     let rules = |name: &str, peer: Value| {
         let from_office = json!([{"from": [{"ipBlock": {"cidr": "10.0.0.0/8"}}]}]);
