@@ -26,6 +26,7 @@ mod policies;
 mod release;
 mod report;
 mod same_in_nginx;
+mod scalars;
 mod scope;
 mod served;
 mod services;

@@ -17,7 +17,8 @@ use portcullis_store::manifest::{documents, parser_options};
 use serde_json::{Value, json};
 
 pub(super) use self::load_balancer::LoadBalancer;
-use super::controller::{NginxController, difference, is_template, string, strings};
+use super::controller::{NginxController, difference, is_template};
+use super::scalars::{string, strings};
 
 /// Values without an effect, each with its alternative. The chart prints the same list after
 /// installation.

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::controller::{NginxController, strings};
+use super::controller::NginxController;
 use super::input::MigrationInput;
 use super::network_policies::NetworkPolicies;
 use super::release::Release;
+use super::scalars::strings;
 use super::services::{GatewayPorts, OldService};
 use super::workload::{Labels, Workload, name, namespace};
 use crate::examine::listing::{CONFIG_MAPS, SERVICES, WEBHOOKS};

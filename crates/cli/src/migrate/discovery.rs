@@ -2,8 +2,9 @@
 
 use anyhow::bail;
 
-use super::controller::{NginxController, string};
+use super::controller::NginxController;
 use super::input::MigrationInput;
+use super::scalars::string;
 use super::workload::{Workload, name};
 use crate::examine::listing::{DAEMON_SETS, DEPLOYMENTS, INGRESS_CLASSES};
 

@@ -16,7 +16,7 @@ use portcullis_sources::kubernetes::read_config_map;
 use portcullis_store::objects::Object;
 use serde_json::{Value, json};
 
-use super::controller::strings;
+use super::scalars::strings;
 use super::scope;
 use crate::examine::cluster::list_once;
 use crate::examine::listing::Resource;

@@ -8,9 +8,9 @@ use kube::core::{Selector, SelectorExt};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::controller::strings;
 use super::input::MigrationInput;
 use super::release::{Release, Tools};
+use super::scalars::strings;
 use super::workload::{Labels, Workload, name, namespace};
 use crate::examine::listing::{NAMESPACES, NETWORK_POLICIES};
 use crate::quoting::shell;

@@ -4,8 +4,9 @@ use portcullis_base::diagnostics::{Diagnostic, Reason};
 use portcullis_settings::Settings;
 use serde_json::Value;
 
-use super::controller::{difference, strings};
+use super::controller::difference;
 use super::release::Release;
+use super::scalars::strings;
 use super::workload::{INSTANCE_LABEL, Labels, Workload, name, selects};
 
 /// The ports on which both gateways accept clients.

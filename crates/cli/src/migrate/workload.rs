@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::controller::strings;
+use super::scalars::strings;
 use crate::arguments::CONTROLLER;
 use crate::examine::workloads;
 

@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 
 use super::pods::POD_LABELS;
 use super::{ChartValues, is_set};
-use crate::migrate::controller::{difference, is_template, string, strings};
+use crate::migrate::controller::{difference, is_template};
+use crate::migrate::scalars::{string, strings};
 use crate::migrate::workload::{Labels, SELECTOR_LABELS};
 
 /// Values that refer to the ingress-nginx image, or to something that only one installation can

@@ -11,8 +11,9 @@ use serde_json::{Value, json};
 use super::exclusive::reserves_address;
 use super::pods::without_bookkeeping;
 use super::{ChartValues, literal};
-use crate::migrate::controller::{difference, strings};
+use crate::migrate::controller::difference;
 use crate::migrate::deployed::Deployed;
+use crate::migrate::scalars::strings;
 use crate::migrate::services::{Listener, OldService};
 
 /// The load balancer that clients use after the migration.

@@ -4,9 +4,10 @@ use portcullis_base::diagnostics::{Diagnostic, Reason};
 use serde_json::{Value, json};
 
 use super::{ChartValues, is_set};
-use crate::migrate::controller::{difference, string, strings};
+use crate::migrate::controller::difference;
 use crate::migrate::deployed::Deployed;
 use crate::migrate::release::Release;
+use crate::migrate::scalars::{string, strings};
 use crate::migrate::workload::{Labels, SELECTOR_LABELS, Workload};
 
 /// The values that end up as labels of the pods, in rising precedence.
