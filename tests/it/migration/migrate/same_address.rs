@@ -133,8 +133,8 @@ fn the_new_pods_are_like_the_old_ones_but_get_no_traffic() {
         "annotations": {"linkerd.io/inject": "enabled", "kubectl.kubernetes.io/restartedAt": "now"},
     });
     cluster.pod()["spec"]["nodeSelector"] = json!({"role/edge": ""});
-    let apart = |labels| json!({"podAntiAffinity": {"required": [{"labelSelector": {"matchLabels": labels}}]}});
-    cluster.pod()["spec"]["affinity"] = apart(json!({"app": "old"}));
+    let apart = json!([{"labelSelector": {"matchLabels": {"app": "old"}}}]);
+    cluster.pod()["spec"]["affinity"] = json!({"podAntiAffinity": {"required": apart}});
 
     let controller = &cluster.migrate(&[]).values["controller"];
     assert_eq!(controller["service"], json!({"type": "ClusterIP"}));
