@@ -118,8 +118,8 @@ fn invented_guard_is_unguarded_and_gets_no_suggestion() {
     for name in [
         "ip-whitelist",
         "allow-source-range",
-        "blacklist-source-range",
-        "blocklist-source-range",
+        "blacklist-source-ranges",
+        "blocklist-source-ranges",
         "permit-source-range",
         "limit-blacklist",
         "block-cidrs",
