@@ -451,7 +451,11 @@ fn an_unserved_guard_on_an_equal_path_only_warns() {
     for (ours, theirs) in [("/", "/"), ("/admin", "/admin/")] {
         for open in [our_ingress(ours), route("a", 1, "a", ours)] {
             for other in [public_ingress("a", theirs), public_route("a", theirs)] {
-                expect(&[open.clone()], &guarded(other), Outcome::Warned);
+                expect(
+                    std::slice::from_ref(&open),
+                    &guarded(other),
+                    Outcome::Warned,
+                );
             }
         }
     }
