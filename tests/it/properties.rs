@@ -11,6 +11,7 @@ pub mod handshakes;
 mod heads;
 mod isolation;
 pub mod objects;
+mod openings;
 mod parity;
 mod paths;
 mod refusals;

@@ -121,6 +121,15 @@ impl HostPattern {
         }
     }
 
+    /// Returns a name that this pattern matches, and that no other one is likely to match.
+    pub fn example_name(&self) -> String {
+        match self {
+            Self::Exact(name) => name.as_str().to_owned(),
+            Self::Wildcard(parent) => format!("any-host.{}", parent.as_str()),
+            Self::Any => "any-host.invalid".to_owned(),
+        }
+    }
+
     /// Returns the wildcard that covers an exact name.
     pub fn wildcard(&self) -> Option<Self> {
         let Self::Exact(name) = self else { return None };

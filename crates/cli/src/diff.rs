@@ -260,7 +260,7 @@ impl DiffReport {
         } = &self.prediction;
         let sections = [
             ("Closed after the change:", lines(closed)),
-            ("Opens, because it loses a guard:", lines(opened)),
+            ("Opens to requests that a guard has refused:", lines(opened)),
             ("No longer routed:", lines(removed)),
             (
                 "Loses its certificate after the grace period:",

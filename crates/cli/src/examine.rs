@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use portcullis_admin::monitor::inventory::Inventory;
+use portcullis_audit::Auditor;
 use portcullis_base::clock;
 use portcullis_base::diagnostics::{Diagnostic, Reason};
 use portcullis_compile::tls::certificates::preview;
@@ -32,6 +33,7 @@ pub(super) struct OfflineGateway {
     pub ingresses: Vec<Ingress>,
     pub store: Store,
     pub compiled: Compiled,
+    pub auditor: Auditor,
     pub inventory: Inventory,
     pub origins: FileOrigins,
     /// Sorted diagnostics of files and objects.
@@ -74,6 +76,7 @@ pub(super) fn examine_batch(batch: Batch, settings: Settings) -> anyhow::Result<
         ingresses: ingresses.collect(),
         store: empty_store(&settings),
         compiled: Compiled::empty(&settings, &Tickets::new(settings.ssl_session_timeout)?, now)?,
+        auditor: Auditor::default(),
         inventory: Inventory::default(),
         origins: FileOrigins::default(),
         diagnostics: Vec::new(),
@@ -89,7 +92,7 @@ pub(super) fn examine_batch(batch: Batch, settings: Settings) -> anyhow::Result<
         &examined.compiled,
         now,
     );
-    examined.set_compiled(compiled);
+    examined.set_compiled(&changes, compiled);
     Ok(examined)
 }
 
@@ -106,7 +109,7 @@ impl OfflineGateway {
             &self.compiled,
             clock::now(),
         );
-        self.set_compiled(after.compiled);
+        self.set_compiled(&changes, after.compiled);
         after.problems
     }
 
@@ -145,7 +148,9 @@ impl OfflineGateway {
         changes
     }
 
-    fn set_compiled(&mut self, compiled: Compiled) {
+    fn set_compiled(&mut self, changes: &Changes, compiled: Compiled) {
+        let compiled = (self.auditor).judge(&self.store, changes, compiled, clock::now());
+
         // A source checks each file in isolation, so it can report a CA file as unused although an
         // object refers to it.
         let ca_files: Vec<_> = self.store.referenced_ca_files().collect();

@@ -44,7 +44,7 @@ use rustls_pki_types::CertificateDer;
 use self::access::limit_server;
 pub use self::backends::backend_tls::verifies as verifies_backend;
 pub use self::backends::clusters::not_ready::not_ready_endpoints;
-pub use self::backends::clusters::of_settings as backends_of_settings;
+pub use self::backends::clusters::{of_settings as backends_of_settings, tcp_service_port};
 use self::mesh::policies::CompiledPolicies;
 use self::mesh::state::MeshState;
 use self::mesh::workloads;
@@ -85,6 +85,8 @@ pub struct Compiled {
     pub replaced_listeners: Arc<[(SiteKey, HostPattern)]>,
     /// The hosts for which the last compile may have changed the routes of a listener.
     pub rerouted_hosts: Arc<[HostPattern]>,
+    /// Those, and the hosts whose Ingresses the last compile has merged again.
+    pub changed_hosts: Arc<[HostPattern]>,
     /// Changes to the set of certificates that need OCSP staples.
     pub staple_demand: StatusDemand,
     /// Changes to the set of certificates that are checked for revocation.
@@ -152,6 +154,7 @@ impl Compiled {
             changed_certificate_requests: Arc::default(),
             replaced_listeners: Arc::default(),
             rerouted_hosts: Arc::default(),
+            changed_hosts: Arc::default(),
             staple_demand: StatusDemand::default(),
             revocation_demand: StatusDemand::default(),
             crl_downloads: bundles::CrlDownloadsByBundle::new(),
@@ -221,6 +224,11 @@ impl Compiled {
 
     pub fn policies(&self) -> &Arc<CompiledPolicies> {
         self.mesh.workloads.policies()
+    }
+
+    /// Returns what is known about the hosts of listeners beyond the snapshot.
+    pub fn gateway_hosts(&self) -> &gateways::GatewayState {
+        &self.routing.gateways
     }
 
     /// Returns how many nodes have acknowledged each policy.
@@ -321,8 +329,7 @@ pub fn compile(
     let mesh = &mut next.mesh;
     let mut leaves = LeafChanges::new(previous, input);
 
-    // Individual objects come first, while `routing` still knows which Gateways were served before.
-    routing.compile_objects(input, out);
+    RoutingState::compile_objects(input, out);
 
     // Clusters precede hosts and TCP services, which share their keys.
     backends::update::compile_clusters(input, out);
@@ -357,9 +364,7 @@ pub fn compile(
     next.changed_certificate_requests = listeners.requesting_hosts;
     next.replaced_listeners = listeners.replaced_listeners;
     next.rerouted_hosts = listeners.hosts.iter().cloned().collect();
-
-    // These checks route example requests, so they need both Ingress and Gateway hosts.
-    routing.check_hosts(input, &listeners.hosts, out);
+    next.changed_hosts = scope.hosts.union(&listeners.hosts).cloned().collect();
 
     // The routes determine how a backend's problem affects clients.
     let served = &routing.gateways.assessments;

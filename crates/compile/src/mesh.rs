@@ -3,14 +3,11 @@
 //! Start reading at [`policies`], which converts Istio's objects. `state` contains the phases of a
 //! compile.
 
-mod affected_backends;
-pub(crate) mod closed_hosts;
 mod edge;
 pub(crate) mod mesh_services;
 pub mod node_reports;
 mod pod_tokens;
 pub mod policies;
-mod port_modes;
 pub(crate) mod state;
 pub(crate) mod trust;
 pub(crate) mod waypoint_labels;

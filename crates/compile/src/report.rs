@@ -51,12 +51,12 @@ pub enum ReportSubject {
     Backends(ObjectRef),
     /// A host that Gateway API routes serve.
     GatewayHost(HostPattern),
-    /// The `auth-url` and `mirror-target` annotations on a host's routes.
-    Subrequests(HostPattern),
     /// The cert-manager challenges for a host.
     Solvers(HostPattern),
-    /// A host's shadowed guards.
-    Guards(HostPattern),
+    /// The auditor's findings about a host's guards and subrequests.
+    Audit(HostPattern),
+    /// The auditor's warning about the guards that an edit has removed.
+    RemovedGuards(ObjectRef),
     /// OCSP staple of the leaf certificate with this fingerprint.
     Staple(Fingerprint),
     Object(ObjectRef),

@@ -11,5 +11,4 @@ pub(crate) mod referenced_data;
 pub(crate) mod solvers;
 pub(crate) mod state;
 pub(crate) mod streams;
-pub(crate) mod subrequests;
 pub(crate) mod traces;

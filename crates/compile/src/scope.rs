@@ -229,9 +229,9 @@ impl CompileScope {
                 | ReportSubject::Trust
                 | ReportSubject::TicketKeys
                 | ReportSubject::LimitServer
-                | ReportSubject::Subrequests(_)
+                | ReportSubject::Audit(_)
                 | ReportSubject::Solvers(_)
-                | ReportSubject::Guards(_)
+                | ReportSubject::RemovedGuards(_)
                 | ReportSubject::GatewayHost(_) => {}
             }
         }

@@ -29,7 +29,6 @@ mod redirects;
 mod restrictions;
 mod rewrites;
 mod routes;
-mod shadowed_guards;
 mod sizes;
 mod snippets;
 mod staples;
@@ -277,12 +276,7 @@ impl World {
             lines.push(format!("certificates {pattern} {serials:?}"));
         }
         lines.sort();
-        // This warning depends on the order of earlier changes.
-        lines.extend(
-            self.diagnostics()
-                .into_iter()
-                .filter(|it| !it.ends_with("(GuardRemoved)")),
-        );
+        lines.extend(self.diagnostics());
         lines
     }
 }

@@ -206,7 +206,7 @@ impl Control {
                 () = sleep_until(recheck) => self.recheck(),
                 () = self.config.clock_timer.tick() => self.follow_clock(),
                 () = self.config.removed_guards_timer.tick() => {
-                    if self.config.store.expire_removed_guards(now()) {
+                    if self.config.auditor.removed.has_expired(now()) {
                         self.publish();
                     }
                 }

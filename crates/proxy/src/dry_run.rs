@@ -1,5 +1,5 @@
-//! Runs a request through a worker's decisions, up to the choice of the backend, for `explain` and
-//! `migrate`.
+//! Runs a request through a worker's decisions, up to the choice of the backend, for `explain`,
+//! `migrate` and the auditor.
 //!
 //! The request gets its own pipeline. It opens no connection, consumes no rate limit and appears in
 //! no log, metric or trace.
@@ -28,6 +28,7 @@ use super::exchange::record::RequestRecord;
 use super::exchange::worker_state::WorkerState;
 use super::layer4::passthrough;
 use super::pipeline::connection::ClientConnection;
+pub use super::pipeline::dry_run::passage::{AppliedRules, Passage};
 pub use super::pipeline::dry_run::{Admission, Forwarding, LocalResponse, RefusedBy, Routing};
 use super::pipeline::shared::Pipeline;
 use super::upstream::Upstream;
@@ -55,13 +56,13 @@ pub enum DryRunOutcome {
 ///
 /// # Errors
 ///
-/// Fails if the server name is invalid, or if a thread cannot be started.
+/// Fails if the server name is invalid.
 pub fn run(
     snapshot: &Arc<Snapshot>,
     arrival: DryRunConnection<'_>,
     request: Request<()>,
 ) -> io::Result<DryRunOutcome> {
-    Simulator::new(snapshot)?.run(arrival, request)
+    Simulator::new(snapshot).run(arrival, request)
 }
 
 /// Does the work of [`run`] for many requests, which share a pipeline and TLS connections.
@@ -87,24 +88,28 @@ impl TlsConnection {
 }
 
 impl Simulator {
-    /// Creates a simulator for `snapshot`.
-    ///
-    /// # Errors
-    ///
-    /// Fails if a thread cannot be started.
-    pub fn new(snapshot: &Arc<Snapshot>) -> io::Result<Self> {
-        Ok(Self {
+    pub fn new(snapshot: &Arc<Snapshot>) -> Self {
+        Self {
             snapshot: snapshot.clone(),
-            pipeline: pipeline(snapshot)?,
+            pipeline: pipeline(snapshot),
             connection: None,
-        })
+        }
+    }
+
+    /// Follows a request to `site` whose client every guard admits. There is no handshake, so the
+    /// result does not depend on the host's certificate.
+    pub fn follow(&self, site: SiteKey, request: Request<()>) -> Passage {
+        let peer = SocketAddr::from(([192, 0, 2, 1], 0));
+        let mut connection = ClientConnection::new(self.pipeline.clone(), peer, None, None);
+        connection.set_secure(self.snapshot.is_tls(site));
+        with_fixed_seed(|| connection.at_site(site).follow(request.into()))
     }
 
     /// Simulates one request. The result does not depend on earlier requests.
     ///
     /// # Errors
     ///
-    /// Fails if the server name is invalid, or if a thread cannot be started.
+    /// Fails if the server name is invalid.
     pub fn run(
         &mut self,
         arrival: DryRunConnection<'_>,
@@ -118,7 +123,7 @@ impl Simulator {
             && let Err(response) = &routing.outcome
             && response.reason == Reason::RateLimited
         {
-            *self = Self::new(&self.snapshot)?;
+            *self = Self::new(&self.snapshot);
             return self.run_once(arrival, request);
         }
         Ok(run)
@@ -129,28 +134,32 @@ impl Simulator {
         arrival: DryRunConnection<'_>,
         request: Request<()>,
     ) -> io::Result<DryRunOutcome> {
-        // Canaries and weighted backends are chosen at random, but the same request should always
-        // get the same result.
-        let seed = fastrand::get_seed();
-        fastrand::seed(0);
-        let result = accept(
-            &self.pipeline,
-            &self.snapshot,
-            &mut self.connection,
-            arrival,
-            request,
-        );
-        fastrand::seed(seed);
-        result
+        let Self {
+            snapshot,
+            pipeline,
+            connection,
+        } = self;
+        with_fixed_seed(|| accept(pipeline, snapshot, connection, arrival, request))
     }
 }
 
+/// Canaries and weighted backends are chosen at random, but the same request should always get the
+/// same result.
+fn with_fixed_seed<T>(task: impl FnOnce() -> T) -> T {
+    let seed = fastrand::get_seed();
+    fastrand::seed(0);
+    let result = task();
+    fastrand::seed(seed);
+    result
+}
+
 /// Creates a pipeline that shares nothing with the workers, and whose log is discarded.
-pub(crate) fn pipeline(snapshot: &Arc<Snapshot>) -> io::Result<Rc<Pipeline>> {
+pub(crate) fn pipeline(snapshot: &Arc<Snapshot>) -> Rc<Pipeline> {
     let settings = &snapshot.settings;
     let deadlines = Deadlines::new();
-    let log = AccessLogs::start(io::sink())?.for_worker();
+    let log = AccessLogs::discarding().for_worker();
     let journal = Journal::new(Arc::default(), log, deadlines.clone(), settings);
+    journal.silence();
 
     let upstream = Upstream::new(
         PoolLimits::new(settings),
@@ -164,7 +173,7 @@ pub(crate) fn pipeline(snapshot: &Arc<Snapshot>) -> io::Result<Rc<Pipeline>> {
         Default::default(),
     );
 
-    Ok(Pipeline::new(
+    Pipeline::new(
         worker,
         upstream,
         Arc::default(),
@@ -172,7 +181,7 @@ pub(crate) fn pipeline(snapshot: &Arc<Snapshot>) -> io::Result<Rc<Pipeline>> {
         Arc::default(),
         Arc::default(),
         Arc::default(),
-    ))
+    )
 }
 
 /// Simulates the connection, with its TLS handshake if there is a server name, and routes `request`
@@ -276,6 +285,7 @@ fn relay(
         is_relayed: true,
         is_for_solver: false,
         of_gateway: None,
+        covering: None,
         listener_filters: None,
         route,
         admission,

@@ -188,6 +188,9 @@ async fn decide(
         other => Box::pin(route::finish_selection(other, request, context)).await?,
     };
 
+    if let Some(covering) = context.take_covering() {
+        Box::pin(access::gateway::admit_covered(covering, request, context)).await?;
+    }
     if access::zones::any_applies(request, &matched.route, context.scripted.as_deref()) {
         Box::pin(access::zones::admit(request, &matched.route, context)).await?;
     }

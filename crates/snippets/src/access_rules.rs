@@ -94,6 +94,12 @@ impl AccessRules {
         self.rules.is_empty() && self.outer.is_none()
     }
 
+    /// Returns the networks that the rules name.
+    pub fn networks(&self) -> impl Iterator<Item = IpNet> {
+        let outer = self.outer.iter().flat_map(|outer| &outer.rules);
+        outer.chain(&self.rules).filter_map(|rule| rule.network)
+    }
+
     pub fn may_deny(&self) -> bool {
         self.rules.iter().any(|rule| !rule.allows)
             || self.outer.as_ref().is_some_and(|outer| outer.may_deny())

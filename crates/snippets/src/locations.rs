@@ -29,6 +29,16 @@ pub enum LocationPath {
     Pattern(BoundedRegex),
 }
 
+impl LocationPath {
+    /// Returns the path or expression, without its modifier.
+    pub fn as_str(&self) -> &str {
+        match self {
+            Self::Exact(path) | Self::Prefix { path, .. } => path,
+            Self::Pattern(pattern) => pattern.as_str(),
+        }
+    }
+}
+
 /// The path of the route that would serve a request.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CompetingRoute<'a> {

@@ -35,6 +35,14 @@ pub enum ScriptStatement {
 }
 
 impl ScriptStatement {
+    /// Whether this is a `return`, or an `if` that has one.
+    pub fn may_respond(&self) -> bool {
+        match self {
+            Self::If(_, branch) => branch.statements.iter().any(Self::may_respond),
+            statement => matches!(statement, Self::Return(_)),
+        }
+    }
+
     pub(super) fn may_deny(&self) -> bool {
         match self {
             Self::Return(directive) => directive.status.as_u16() >= 400,

@@ -18,7 +18,6 @@ mod coverage;
 mod files;
 mod ledger;
 mod parents;
-mod removed;
 mod routes;
 mod version;
 
@@ -31,7 +30,6 @@ pub use self::cost::{BudgetLimit, BudgetMeasure};
 pub use self::files::{FileBudget, SharedFile};
 pub(crate) use self::ledger::BudgetLedger;
 use self::ledger::Displaced;
-pub use self::removed::SavedRemovals;
 pub use self::routes::MAX_ROUTES;
 pub(crate) use self::version::ObjectVersion;
 use crate::Store;
@@ -143,19 +141,6 @@ impl Store {
             return;
         }
 
-        // Warn about the guards (access rules) that this version removes. If no good version is in
-        // use, the one that was waiting for room shows which guards the author had.
-        let previous = self
-            .last_good(&key)
-            .or_else(|| waiting.as_ref().map(|(version, _)| version.clone()));
-        if let Some(previous) = previous {
-            self.compare_guards(&key, &previous.restrictions(), &new.restrictions());
-            // With another class, the Ingress may leave this controller with all its guards.
-            if previous.has_other_class_than(&new) {
-                self.withdraw_guards(&previous);
-            }
-        }
-
         // An unchanged version that is already queued is not measured again.
         if let Some((known, cost)) = &waiting
             && *known == new
@@ -223,20 +208,8 @@ impl Store {
 
     /// Releases the budget and the diagnostics of a deleted object.
     pub(crate) fn forget(&mut self, key: &ObjectKey) {
-        if let Some(version) = self.last_good(key) {
-            self.withdraw_guards(&version);
-        }
         self.ledger.forget(key);
-        self.set_removed_guards(key, Vec::new());
         self.set_refusal(key, None);
-    }
-
-    /// Records the guarded paths of a version that is no longer served.
-    fn withdraw_guards(&mut self, version: &ObjectVersion) {
-        let paths = version.guarded_paths();
-        if !paths.is_empty() {
-            self.changes.deleted_guards.push((version.key(), paths));
-        }
     }
 
     pub(crate) fn set_refusal(&mut self, key: &ObjectKey, refusal: Option<ObjectRefusal>) {

@@ -12,9 +12,6 @@ use portcullis_snapshot::backends::clusters::ClusterKey;
 use super::objects::{Kind, ObjectName};
 use super::routes::gateway::ObjectKey;
 
-/// A host and a path that a guard protected.
-pub type GuardedPath = (HostPattern, Box<str>);
-
 /// Everything that the events since the last compile have affected.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Changes {
@@ -55,7 +52,7 @@ pub struct Changes {
     pub gateway_objects: HashSet<(Kind, ObjectName)>,
     /// Routes that started or stopped sharing the budget of a changed file.
     pub routes_of_files: HashSet<(Kind, ObjectName)>,
-    /// Objects other than Ingresses and routes whose refusal or removed-guard warning has changed.
+    /// Objects other than Ingresses and routes whose refusal has changed.
     pub refusals: HashSet<(Kind, ObjectName)>,
     /// Gateways, ListenerSets, classes and Namespaces whose misplaced access annotations have
     /// changed.
@@ -63,8 +60,6 @@ pub struct Changes {
     /// Changed policies of other implementations, and routes whose labels changed, which those
     /// policies select by.
     pub policy_inputs: HashSet<ObjectKey>,
-    /// Deleted Ingresses and routes that had a guard, with some of their hosts and paths.
-    pub deleted_guards: Vec<(ObjectKey, Vec<GuardedPath>)>,
     /// The Node's zone changed. `all_hosts` is then set too.
     pub zone: bool,
     /// TCP or UDP services were added, removed or changed.

@@ -4,7 +4,6 @@
 
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::iter::successors;
 use std::slice;
 
 use ahash::HashSet;
@@ -15,13 +14,9 @@ use portcullis_snapshot::routing::paths::PathMatch;
 use portcullis_snapshot::routing::solvers::Http01Token;
 
 use crate::objects::gateway::{FrontendTls, ListenerSpec};
-use crate::routes::effects::Effects;
 use crate::routes::gateway::{GatewayRoute, ObjectKey, RuleMatch};
 use crate::routes::guards::{GuardClass, NamedGuard};
 use crate::routes::{PathRule, PathType, RouteSet, RuleField};
-
-/// Maximum number of path segments that are removed in the search for a shorter prefix.
-const MAX_SEGMENTS: usize = 16;
 
 /// The guards in one version of an object, and the scopes to which they apply.
 #[derive(Default)]
@@ -31,8 +26,6 @@ pub struct GuardScopes<'a> {
     scopes: Vec<GuardedScope<'a>>,
     /// Guards that apply to a single rule or listener.
     single: Vec<(NamedGuard, GuardedScope<'a>)>,
-    /// Descriptions of the JWT claims that tokens and logins require.
-    claims: Vec<String>,
 }
 
 /// A set of requests, in the terms that the object uses.
@@ -103,7 +96,10 @@ impl<'a> GuardScopes<'a> {
     /// Collects a route's guards (access rules). Annotations cover all rules (`common`), while a
     /// filter covers only its own rule (`single`).
     pub fn of_route(route: &'a GatewayRoute) -> Self {
-        let mut all = Self::default().with_annotations(route.common_guards());
+        let mut all = Self {
+            common: route.common_guards().to_vec(),
+            ..Self::default()
+        };
         for rule in &route.rules {
             let places = rule
                 .matches
@@ -177,12 +173,6 @@ impl<'a> GuardScopes<'a> {
         }
     }
 
-    /// Adds the annotations of a route or Gateway, which cover all its rules or listeners.
-    pub(crate) fn with_annotations(mut self, guards: &[NamedGuard]) -> Self {
-        self.common.extend(guards);
-        self
-    }
-
     pub(crate) fn is_empty(&self) -> bool {
         self.common.is_empty() && self.single.is_empty()
     }
@@ -203,177 +193,37 @@ impl<'a> GuardScopes<'a> {
             })
     }
 
-    /// Removes the details that an edit may change without a warning: guard values, mistakes,
-    /// passive snippets and maintenance pages.
-    pub(crate) fn without_details(mut self) -> Self {
-        self.common
-            .retain(|guard| !matches!(guard.class, GuardClass::Passive | GuardClass::Mistake));
-        self.common.retain(|guard| !guard.is_maintenance());
-        for guard in &mut self.common {
-            guard.digest = 0;
-        }
-        for (guard, _) in &mut self.single {
-            guard.digest = 0;
-        }
-
-        // These paths are listed only for the common guards.
-        if self.common.is_empty() {
-            self.scopes
-                .retain(|place| !matches!(place, GuardedScope::Path(_)));
-        }
-        self
-    }
-
-    /// Adds the JWT claim rules. A rule that is truncated or loses its values is still valid, but
-    /// allows more users.
-    pub(crate) fn with_claims(mut self, effects: &Effects) -> Self {
-        if self.common.is_empty() {
-            return self;
-        }
-
-        let token_rules = effects
-            .token
-            .iter()
-            .flat_map(|token| token.issuers())
-            .map(|(issuer, _)| &issuer.required);
-        let rules = token_rules.chain(effects.oidc.as_ref().and_then(|oidc| oidc.rules.as_ref()));
-
-        for rule in rules.flat_map(|rules| &rules.0) {
-            let name = quoted(&rule.name.to_string());
-            if !rule.any_of.is_empty() {
-                self.claims
-                    .push(format!("required values of the claim {name}"));
-            }
-            self.claims.push(format!("a rule for the claim {name}"));
-        }
-        self
-    }
-
     /// Describes the first guard that `other` lacks, either entirely or in some scope.
-    pub(crate) fn first_missing_from(&self, other: &Self) -> Option<String> {
-        self.uncovered(other, 1, |_| false)
-            .pop()
-            .map(|difference| difference.description)
-    }
-
-    /// Returns the first `limit` guards that the next version lacks. A path that is replaced with a
-    /// shorter prefix keeps its guard. A path that is simply dropped does not, because an unguarded
-    /// rule can lie between it and a prefix that both versions have.
-    pub(crate) fn removed_by(&self, next: &Self, limit: usize) -> Vec<MissingGuard> {
-        if self.is_empty() {
-            return Vec::new();
-        }
-
-        let (before, after) = (self.ids(), next.ids());
-        self.uncovered(next, limit, |place| {
-            let mut prefixes = place.prefixes().map(id);
-            prefixes.any(|prefix| after.contains(&prefix) && !before.contains(&prefix))
-        })
-    }
-
-    /// Returns the first `limit` protections that this version has and `other` lacks, the most
-    /// general first. A missing scope is not reported if `is_kept` accepts it.
     ///
     /// A guard is an access rule, and a scope is a host, path, parent or listener. The `common`
     /// guards apply to all `scopes`, and each `single` one to one rule or listener.
-    fn uncovered(
-        &self,
-        other: &Self,
-        limit: usize,
-        is_kept: impl Fn(&GuardedScope<'a>) -> bool,
-    ) -> Vec<MissingGuard> {
+    pub(crate) fn first_missing_from(&self, other: &Self) -> Option<String> {
         // Without any guard, this version has no protection to lose.
-        let Some(first) = self
-            .common
-            .first()
-            .or(self.single.first().map(|(guard, _)| guard))
-        else {
-            return Vec::new();
-        };
+        let single = self.single.first().map(|(guard, _)| guard);
+        let first = self.common.first().or(single)?;
 
-        let ids = other.ids();
+        if let Some(guard) = self.common.iter().find(|it| !it.is_among(&other.common)) {
+            return Some(guard.name.into());
+        }
 
-        // These guards, and these required JWT claims, are missing altogether.
-        let missing_guards = self
-            .common
-            .iter()
-            .filter(|guard| !guard.is_among(&other.common))
-            .map(|guard| MissingGuard::everywhere(guard.name, id(guard.kind())));
-        let missing_claims = self
-            .claims
-            .iter()
-            .filter(|claim| !ids.contains(&id(claim)))
-            .map(|claim| MissingGuard::everywhere(claim, id(claim)));
-
-        // These guards are missing from one rule or listener. The same guard on a wider scope still
-        // covers it.
-        let has_at =
-            |guard: &NamedGuard, place: &GuardedScope<'_>| ids.contains(&id_at(guard, place));
-        let missing_filters = self
-            .single
-            .iter()
-            .filter(|(guard, place)| !has_at(guard, place) && !has_at(guard, &place.widened()))
-            .map(|(guard, place)| MissingGuard::at(guard, place, id_at(guard, place)));
+        // The same guard on a wider scope still covers a rule or listener.
+        let guarded = HashSet::from_iter(other.single.iter().map(|(guard, place)| id_at(guard, place)));
+        for (guard, place) in &self.single {
+            if !guarded.contains(&id_at(guard, place)) && !guarded.contains(&id_at(guard, &place.widened())) {
+                return Some(format!("{} for {place}", guard.name));
+            }
+        }
 
         // A missing scope loses all its guards, and the message names the first one. It is not
         // missing if `other` has a wider one that includes it: the prefix of the path, or the whole
         // parent.
-        let has = |place: &GuardedScope<'_>| ids.contains(&id(place));
-        let missing_scopes = self
-            .scopes
-            .iter()
-            .filter(|place| !has(place) && !has(&place.widened()) && !is_kept(place))
-            .map(|place| MissingGuard::at(first, place, id(place)));
-
-        missing_guards
-            .chain(missing_claims)
-            .chain(missing_filters)
-            .chain(missing_scopes)
-            .take(limit)
-            .collect()
-    }
-
-    /// Returns the IDs of everything that this version protects. A [`MissingGuard`] whose ID is among
-    /// them has been fixed.
-    pub(crate) fn ids(&self) -> HashSet<u64> {
-        let common = self.common.iter().map(|guard| id(guard.kind()));
-        common
-            .chain(self.claims.iter().map(id))
-            .chain(self.single.iter().map(|(guard, place)| id_at(guard, place)))
-            .chain(self.scopes.iter().map(id))
-            .collect()
+        let scopes = HashSet::from_iter(other.scopes.iter().map(id));
+        let has = |place: &GuardedScope<'_>| scopes.contains(&id(place));
+        let place = (self.scopes.iter()).find(|place| !has(place) && !has(&place.widened()))?;
+        Some(format!("{} for {place}", first.name))
     }
 }
 
-/// Something that one version protects and another does not.
-pub(crate) struct MissingGuard {
-    pub description: String,
-    /// Identifies the same protection in later versions.
-    pub id: u64,
-    /// The guard is missing only for a host, a path or a listener.
-    pub is_scoped: bool,
-}
-
-impl MissingGuard {
-    fn everywhere(description: &str, id: u64) -> Self {
-        Self {
-            description: description.into(),
-            id,
-            is_scoped: false,
-        }
-    }
-
-    fn at(guard: &NamedGuard, place: &GuardedScope<'_>, id: u64) -> Self {
-        Self {
-            description: format!("{} for {place}", guard.name),
-            id,
-            is_scoped: true,
-        }
-    }
-}
-
-/// Hashes `value` into an ID. The IDs are passed to the next generation, so the hashed data must
-/// not change.
 fn id(value: impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     value.hash(&mut hasher);
@@ -446,14 +296,6 @@ impl<'a> PathScope<'a> {
         let kind = PathMatch::Text;
         Self { path, kind, ..self }
     }
-
-    fn parent(&self) -> Option<Self> {
-        match self.text().rsplit_once('/')? {
-            ("", "") => None,
-            ("", _) => Some(self.below("/")),
-            (parent, _) => Some(self.below(parent)),
-        }
-    }
 }
 
 /// A version and its coverage can disagree on the kind of a path, but not on whether it is exact.
@@ -472,16 +314,6 @@ impl GuardedScope<'_> {
             Self::Parent(key, ..) => Self::Parent(key, None, None),
             other => other,
         }
-    }
-
-    /// Returns the shorter prefixes of a path, longest first.
-    fn prefixes(&self) -> impl Iterator<Item = Self> {
-        let parent = match self {
-            Self::Path(path) => path.parent(),
-            _ => None,
-        };
-        let all = successors(parent, PathScope::parent);
-        all.take(MAX_SEGMENTS).map(Self::Path)
     }
 }
 

@@ -235,6 +235,14 @@ impl AccessLogs {
         Self::with_write_size(writer::PIPE_BUF, out)
     }
 
+    /// Creates a log without a writer, which loses its lines.
+    pub fn discarding() -> Self {
+        Self {
+            sender: sync_channel(0).0,
+            counts: Arc::default(),
+        }
+    }
+
     /// Like [`Self::start`], for standard output.
     ///
     /// # Errors

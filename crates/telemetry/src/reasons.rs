@@ -105,6 +105,8 @@ reasons! {
         "Provide the file that portcullis problems names.";
     HealthCheck: "health_check", OK, "The gateway answers this path for health checks of load balancers.";
     HttpsRedirect: "https_redirect", PERMANENT_REDIRECT, "Plain HTTP is redirected to HTTPS.";
+    HttpsRequired: "https_required", FORBIDDEN, "The path has a guarded rule that is only attached to the HTTPS listener.",
+        "Attach that route to this listener too.";
     InvalidBackend: "invalid_backend", INTERNAL_SERVER_ERROR, "The route has no valid backend.";
     LoginCompleted: "login_completed", FOUND, "The user has logged in, and returns to the first page.";
     LoginDenied: "login_denied", FORBIDDEN, "The user does not meet oidc-allow, or the provider denied the login.",

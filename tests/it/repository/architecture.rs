@@ -31,8 +31,9 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("xds", &["base"]),
     ("ca", &["store", "kube", "xds"]),
     ("ambient", &["ca", "compile", "sources"]),
-    ("controller", &["compile", "kube"]),
-    ("admin", &["compile", "proxy"]),
+    ("audit", &["compile", "proxy"]),
+    ("controller", &["audit", "kube"]),
+    ("admin", &["audit"]),
     (
         "daemon",
         &["admin", "ca", "controller", "issuers", "sources"],

@@ -17,6 +17,7 @@ mod traffic;
 use std::sync::Arc;
 
 use ahash::HashMap;
+use portcullis_audit::probe::Prober;
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, Finding, ObjectRef, Reason, Severity};
 use portcullis_base::names::object::ObjectName;
@@ -40,6 +41,7 @@ const CLOSED_CONNECTION: &str = "Closed connection";
 pub struct HostChecks<'a> {
     configuration: &'a Configuration,
     repairs: Repairs<'a>,
+    prober: Prober,
     now: Timestamp,
     /// The error for a file or folder that cannot be read.
     unreadable: Option<&'a Diagnostic>,
@@ -53,6 +55,7 @@ impl<'a> HostChecks<'a> {
         Self {
             configuration,
             repairs: Repairs(configuration),
+            prober: Prober::new(configuration.snapshot.clone()),
             now,
             unreadable: configuration.unreadable(),
             backends: HashMap::default(),

@@ -99,7 +99,7 @@ topics! {
             "Use plain text in `stringData`, or base64 in `data`.";
         GuardNotApplied: "A version that can't be used adds or changes an access rule, so the object's routes fail closed (503).",
             "Fix the error in the object.";
-        GuardRemoved: "A change in the last 24 hours removed an access rule from the object, or from one of its hosts or paths.",
+        GuardRemoved: "After a change in the last 24 hours, requests reach a backend without an access rule that they had to pass.",
             "If that was a mistake, restore the rule. Otherwise, nothing.";
         InvalidAddress: "A value is not an IP address or network.", "Fix it.";
         InvalidBase64: "A value in a Secret's `data` is not base64.", "Encode it, or move it to `stringData`.";
@@ -247,6 +247,8 @@ topics! {
             "Set `auth-tls-secret` to a Secret with `ca.crt`.";
         GeoDatabaseUnusable: "A MaxMind database is missing, corrupt or too large.",
             "Provide the [file](geoip.md), or raise the memory limit.";
+        GuardExtended: "A less specific rule or a `location` takes requests for this path, and this rule's guards cover them.",
+            "If those requests should be public, give them a longer path of their own.";
         GuardOutranked: "Requests bypass this access rule through another route, a rewrite, a `location` or TLS passthrough.",
             "Add the same rule there, or change that path or host.";
         GuardsNotChecked: "A host has too many paths to search them all for bypassed access rules.",

@@ -1,19 +1,19 @@
 //! Simulates a start with the old manifests and then an edit to the new ones, using the gateway's
 //! own source, store and compiler.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::os::unix::fs::symlink;
 use std::path::Path;
-use std::{fs, io};
+use std::{fmt, fs, io};
 
 use anyhow::Context;
+use portcullis_admin::monitor::relays::{ListeningPort, PortTransport};
+use portcullis_audit::comparison;
+use portcullis_audit::probe::Port;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
-use portcullis_base::names::HostPattern;
 use portcullis_settings::Settings;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::gateways::SiteKey;
-use portcullis_snapshot::routing::hosts::RouteAction;
-use portcullis_snapshot::routing::hosts::guards::Guard;
 use portcullis_sources::origins::FileOrigins;
 use portcullis_sources::{Batch, SourceHealth};
 use portcullis_store::Event;
@@ -30,9 +30,9 @@ pub(super) struct Prediction {
     /// The new folder has an error, so the gateway would go on with the old one.
     #[serde(rename = "refused", skip_serializing_if = "std::ops::Not::not")]
     pub is_refused: bool,
-    /// The paths that lose a guard.
+    /// The paths that admit requests which a guard has refused.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub opened: Vec<ExaminedRoute>,
+    pub opened: Vec<OpenedRoute>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub closed: Vec<ClosedRoute>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -49,6 +49,16 @@ pub(super) struct Prediction {
     pub diagnostics: Vec<Diagnostic>,
     #[serde(skip)]
     pub origins: FileOrigins,
+}
+
+#[derive(Serialize)]
+pub(super) struct OpenedRoute {
+    #[serde(flatten)]
+    route: ExaminedRoute,
+    /// The guards that are gone, for which the gateway also warns.
+    lost: BTreeSet<String>,
+    /// The guards that have another value, or were only meant for a while.
+    changed: BTreeSet<String>,
 }
 
 /// The events that the source has sent to the store for the edit.
@@ -119,20 +129,10 @@ impl Prediction {
             .iter()
             .filter(|found| found.severity > Severity::Info && !known.contains(found));
 
-        let opens = |route: &ExaminedRoute| match &route.target {
-            ClientTarget::Path { host, path } => {
-                lost_guard(&old_snapshot, &compiled.snapshot, host, path)
-            }
-            ClientTarget::Port(_) => false,
-        };
+        let opened = opened_routes(&old_snapshot, &compiled.snapshot);
+        let targets = BTreeSet::from_iter(opened.iter().map(|it| &it.route.target));
         let mut removed = routes.removed_since(&old_routes);
-        removed.retain(|route| !opens(route));
-
-        // A new rule can open a path too, by taking it from a guarded one.
-        let added = old_routes.removed_since(&routes);
-        let mut opened = Vec::from_iter(old_routes.all().cloned().chain(added));
-        let mut targets = BTreeSet::new();
-        opened.retain(|route| opens(route) && targets.insert(route.target.clone()));
+        removed.retain(|route| !targets.contains(&route.target));
 
         Ok(Self {
             is_refused,
@@ -152,30 +152,35 @@ impl Prediction {
     }
 }
 
-/// Returns whether a request for `path` reaches a backend without a kind of guard that it had to pass.
-/// A guard whose value has changed is still there.
-fn lost_guard(before: &Snapshot, after: &Snapshot, host: &HostPattern, path: &str) -> bool {
-    let name = host.to_string();
-    [SiteKey::Http, SiteKey::Https].into_iter().any(|site| {
-        let [old, new] = [before, after].map(|snapshot| {
-            let mut hosts = snapshot.hosts_for(site, Some(&name));
-            hosts.find_map(|host| Some((host, host.routes.find(path)?)))
-        });
-        let (Some(old), Some(new)) = (old, new) else {
-            return false;
+/// Returns the paths and ports that the edit makes easier to reach, each with its guards.
+fn opened_routes(before: &Snapshot, after: &Snapshot) -> Vec<OpenedRoute> {
+    let mut opened = BTreeMap::new();
+    for loss in comparison::opened(before, after) {
+        let target = match (loss.path, loss.port) {
+            (Some(path), _) => ClientTarget::Path { host: loss.host, path },
+            (None, Port::Tcp(site)) => ClientTarget::Port(ListeningPort::of_site(site, after)),
+            (None, Port::Udp(address)) => ClientTarget::Port(ListeningPort {
+                transport: PortTransport::Udp,
+                ..ListeningPort::of_site(SiteKey::Own(address), after)
+            }),
         };
-
-        let [had, has] = [old, new].map(|(host, route)| {
-            let guards = host.guards_before(route).chain(route.guards());
-            let denying = guards.filter(|guard| match guard {
-                Guard::Script(snippet) => snippet.may_deny(),
-                Guard::Answer(action) => matches!(action, RouteAction::Respond(_)),
-                _ => guard.protects_backend() && !matches!(guard, Guard::Closed(_)),
-            });
-            denying.map(Guard::name).collect::<HashSet<_>>()
+        let entry = opened.entry(target.clone()).or_insert(OpenedRoute {
+            route: ExaminedRoute { target, object: loss.object },
+            lost: BTreeSet::new(),
+            changed: BTreeSet::new(),
         });
-        new.1.action.forwards() && !had.is_subset(&has)
-    })
+        let guards = if loss.is_removed { &mut entry.lost } else { &mut entry.changed };
+        guards.insert(loss.guard);
+    }
+    opened.into_values().collect()
+}
+
+impl fmt::Display for OpenedRoute {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let lost = self.lost.iter().map(|guard| format!("{guard} removed"));
+        let changed = self.changed.iter().map(|guard| format!("{guard} changed"));
+        write!(f, "{}: {}", self.route, Vec::from_iter(lost.chain(changed)).join(", "))
+    }
 }
 
 /// Reads `old` and then `new` as two batches. The source keeps accepted versions by path, so both

@@ -15,7 +15,7 @@ mod zones;
 
 use std::sync::Arc;
 
-pub(crate) use endpoints::tcp_service_port;
+pub use endpoints::tcp_service_port;
 use endpoints::{BackendEndpoints, find_endpoints, find_port};
 use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, Reason};
 use portcullis_settings::Settings;

@@ -240,7 +240,7 @@ impl CompiledPolicies {
     }
 
     /// Returns whether any PeerAuthentication has `portLevelMtls`.
-    pub(crate) fn has_port_modes(&self) -> bool {
+    pub fn has_port_modes(&self) -> bool {
         self.levels.has_port_modes
     }
 

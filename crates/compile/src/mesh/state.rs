@@ -10,9 +10,7 @@ use portcullis_store::Changes;
 use portcullis_tls::hbone::HboneTls;
 use portcullis_tls::policy::TlsPolicy;
 
-use super::closed_hosts::ClosedBackends;
 use super::node_reports::{self, Acknowledgements};
-use super::port_modes::MistakenPorts;
 use super::waypoints::{self, WaypointState};
 use super::workloads::{self, WorkloadTable};
 use super::{edge, mesh_services, trust};
@@ -31,8 +29,6 @@ pub(crate) struct MeshState {
     pub acknowledgements: Arc<Acknowledgements>,
     /// The last usable certificate in `mesh-edge-certificate`.
     pub edge_certificate: Option<Arc<KeyPair>>,
-    closed_backends: ClosedBackends,
-    mistaken_ports: MistakenPorts,
 }
 
 /// Returns whether there are changes that only affect the mesh.
@@ -49,8 +45,6 @@ impl MeshState {
             own_certificate: None,
             acknowledgements: Arc::default(),
             edge_certificate: None,
-            closed_backends: ClosedBackends::default(),
-            mistaken_ports: MistakenPorts::default(),
         }
     }
 
@@ -153,8 +147,7 @@ impl MeshState {
         snapshot.hbone_client = trust::compile_client(roots, own, snapshot.hbone_client.take());
     }
 
-    /// Compiles the mesh Services with their waypoints. It also reports the public hosts that the
-    /// policies block, and the `portLevelMtls` entries that name the wrong port.
+    /// Compiles the mesh Services with their waypoints.
     pub fn compile_services(
         &mut self,
         input: PhaseInput<'_>,
@@ -171,21 +164,9 @@ impl MeshState {
             .compile(input, policies, &gateways.assessments, out);
 
         // The edge identity is the one that the gateway uses in the mesh on behalf of public
-        // clients. A new waypoint can disable it if both share a ServiceAccount, and that can block
-        // hosts.
-        let had_edge = out.snapshot.edge.is_some();
+        // clients. A new waypoint can disable it if both share a ServiceAccount.
         if input.scope.trust || input.scope.new_settings || input.changes.gateways {
             self.compile_edge(input.settings, out);
-        }
-        if out.snapshot.edge.is_some() != had_edge {
-            self.closed_backends.invalidate();
-        }
-
-        if let Some(found) = self.closed_backends.update(input, policies, out.snapshot) {
-            out.report.set(ReportSubject::ClosedHosts, found);
-        }
-        if let Some(found) = self.mistaken_ports.update(input, policies, out.snapshot) {
-            out.report.set(ReportSubject::PortModes, found);
         }
     }
 

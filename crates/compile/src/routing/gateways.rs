@@ -65,7 +65,7 @@ use portcullis_snapshot::routing::gateways::SiteKey;
 use portcullis_store::Changes;
 use portcullis_store::routes::gateway::ObjectKey;
 use state::Dirty;
-pub(crate) use state::GatewayState;
+pub use state::GatewayState;
 
 use crate::phase::{PhaseInput, PhaseOutput};
 use crate::rechecks::Rechecks;

@@ -1,6 +1,6 @@
 //! The routing phases of a compile, and the state that they carry over.
 
-use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use portcullis_base::crash_marks::{Blame, mark};
@@ -15,10 +15,8 @@ use portcullis_store::routes::effects::RouteDefaults;
 use super::gateways::{self, GatewayState, ListenerChanges};
 use super::hosts::policies::PolicyDefaults;
 use super::hosts::{IngressHostCompiler, passthrough};
-use super::subrequests::{self, SubrequestIndex};
 use super::{referenced_data, traces};
 use crate::access::enforcement::Enforcement;
-use crate::access::shadowed_guards::DisplacedHosts;
 use crate::access::{misplaced, reserved_fields};
 use crate::phase::{PhaseInput, PhaseOutput};
 use crate::report::ReportSubject;
@@ -32,8 +30,6 @@ pub(crate) struct RoutingState {
     pub gateways: GatewayState,
     pub enforcement: Enforcement,
     ingress_defaults: Arc<PolicyDefaults>,
-    subrequests: SubrequestIndex,
-    displaced: DisplacedHosts,
 }
 
 impl RoutingState {
@@ -42,14 +38,12 @@ impl RoutingState {
             gateways: GatewayState::default(),
             enforcement: Enforcement::default(),
             ingress_defaults: ingress_defaults(store, settings),
-            subrequests: SubrequestIndex::default(),
-            displaced: DisplacedHosts::default(),
         }
     }
 
     /// Updates what depends only on each changed object itself: its diagnostics and its tracing
     /// options.
-    pub fn compile_objects(&self, input: PhaseInput<'_>, out: &mut PhaseOutput<'_>) {
+    pub fn compile_objects(input: PhaseInput<'_>, out: &mut PhaseOutput<'_>) {
         let store = input.store;
         for name in &input.scope.ingresses {
             let _mark = mark(Kind::Ingress, name, Blame::Full);
@@ -59,10 +53,7 @@ impl RoutingState {
         }
 
         for key @ (kind, name) in &input.changes.refusals {
-            let mut found = Vec::from_iter(store.refusal(key));
-            if self.gateways.has_parent(key) {
-                found.extend(store.removed_guard(key));
-            }
+            let found = Vec::from_iter(store.refusal(key));
             out.report
                 .set(ReportSubject::Refusal(ObjectRef::new(*kind, name)), found);
         }
@@ -131,28 +122,31 @@ impl RoutingState {
         }
         self.enforcement.report(input, reviewed, out);
     }
-
-    /// Reports subrequests that miss their target and guards that never apply. `gateway_hosts` are
-    /// the changed Gateway API hosts.
-    pub fn check_hosts(
-        &mut self,
-        input: PhaseInput<'_>,
-        gateway_hosts: &BTreeSet<HostPattern>,
-        out: &mut PhaseOutput<'_>,
-    ) {
-        let store = input.store;
-        let changed = input.scope.hosts.iter().chain(gateway_hosts);
-        self.subrequests
-            .check(store, &self.gateways, changed.clone(), out);
-        self.displaced
-            .check_guards(store, &self.gateways, changed, out);
-    }
 }
 
 /// Updates the values that belong to no single host.
 pub(crate) fn compile_globals(input: PhaseInput<'_>, out: &mut PhaseOutput<'_>) {
     out.snapshot.has_logins = input.store.has_logins();
-    out.snapshot.published = subrequests::published_addresses(input.store, input.settings);
+    out.snapshot.published = published_addresses(input.store, input.settings);
+}
+
+/// Returns the addresses from `publish-status-address` and `publish-service`.
+fn published_addresses(store: &Store, settings: &Settings) -> Arc<[IpAddr]> {
+    let stated = settings
+        .publish_status_address
+        .iter()
+        .flat_map(|list| list.split(','));
+    let service = settings
+        .publish_service
+        .as_ref()
+        .and_then(|name| store.service(name));
+    let service_addresses = service
+        .into_iter()
+        .flat_map(|service| service.addresses.iter().chain(&service.external));
+    stated
+        .filter_map(|text| text.trim().parse().ok())
+        .chain(service_addresses.copied())
+        .collect()
 }
 
 fn ingress_defaults(store: &Store, settings: &Settings) -> Arc<PolicyDefaults> {
@@ -179,9 +173,7 @@ fn diagnose_ingress(input: PhaseInput<'_>, name: &ObjectName) -> Vec<Diagnostic>
     let key = (Kind::Ingress, name.clone());
     let mut found = set.diagnostics.to_vec();
 
-    // The store reports a version that it has refused, or else an access restriction that the last
-    // update removed.
-    found.extend(store.refusal(&key).or_else(|| store.removed_guard(&key)));
+    found.extend(store.refusal(&key));
 
     // A canary takes its options from its main Ingress, so the objects that its own annotations
     // name are not checked.

@@ -9,6 +9,7 @@ mod secrets;
 
 use std::sync::Arc;
 
+use portcullis_audit::Auditor;
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Repair, Severity};
 use portcullis_compile::{Compiled, compile, is_served};
@@ -81,17 +82,17 @@ impl AdmissionCandidate {
 }
 
 /// Decides whether to admit `candidate`. `compiled` must be the last result for `store`, which is
-/// left unchanged.
+/// left unchanged, as is `auditor`.
 pub fn judge(
     candidate: AdmissionCandidate,
     store: &mut Store,
-    compiled: &Compiled,
+    (compiled, auditor): (&Compiled, &Auditor),
     settings: &Arc<Settings>,
     now: Timestamp,
 ) -> AdmissionDecision {
     match candidate {
         AdmissionCandidate::Ingress(ingress) => {
-            judge_ingress(*ingress, store, compiled, settings, now)
+            judge_ingress(*ingress, store, (compiled, auditor), settings, now)
         }
         AdmissionCandidate::Secret(secret) => AdmissionDecision {
             refusals: Vec::new(),
@@ -106,7 +107,7 @@ pub fn judge(
 fn judge_ingress(
     candidate: IngressCandidate,
     store: &mut Store,
-    compiled: &Compiled,
+    (compiled, auditor): (&Compiled, &Auditor),
     settings: &Arc<Settings>,
     now: Timestamp,
 ) -> AdmissionDecision {
@@ -128,8 +129,10 @@ fn judge_ingress(
         None => routes,
     };
     let about = ObjectRef::new(Kind::Ingress, routes.name());
-    let compile_candidate =
-        |store: &Store, changes: &Changes| compile(store, changes, settings, compiled, now);
+    let compile_candidate = |store: &Store, changes: &Changes| {
+        let next = compile(store, changes, settings, compiled, now);
+        auditor.clone().judge(store, changes, next, now)
+    };
     let next = store.with_candidate(routes, compile_candidate);
 
     // Only new problems cause a denial, so that an Ingress with old ones can still be updated.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use portcullis_audit::Auditor;
 use portcullis_base::clock::Timestamp;
 use portcullis_compile::{Compiled, backends_of_settings, compile};
 use portcullis_settings::Settings;
@@ -23,6 +24,7 @@ const CLOCK_CHECK: Duration = Duration::from_secs(5);
 pub(crate) struct ConfigState {
     pub store: Store,
     pub compiled: Compiled,
+    pub auditor: Auditor,
     pub suspects: Suspects,
     pub removed_guards_timer: Timer,
     pub clock_timer: Timer,
@@ -38,6 +40,7 @@ impl ConfigState {
         Self {
             store: empty_store(settings),
             compiled,
+            auditor: Auditor::default(),
             suspects: Suspects::default(),
             removed_guards_timer: Timer::every(REMOVED_GUARDS_CHECK),
             clock_timer: Timer::every(CLOCK_CHECK),
@@ -90,6 +93,12 @@ impl ConfigState {
         self.latest_compile = self.latest_compile.max(now);
         let next = compile(&self.store, changes, settings, &self.compiled, now);
         Some(std::mem::replace(&mut self.compiled, next))
+    }
+
+    /// Adds the auditor's findings about the last compiles to the report.
+    pub fn audit(&mut self) {
+        let now = self.clock.now();
+        self.auditor.run(&self.store, &mut self.compiled, now);
     }
 }
 

@@ -15,7 +15,6 @@ use super::certificates::fallbacks::ReplicaStage;
 use super::certificates::replaced::NewCertificates;
 use super::config::ConfigState;
 use super::inputs::api_addresses;
-use super::reporting::lost_guards;
 use super::startup::Tasks;
 use super::{ClusterAccess, Control};
 use crate::supervisor::progress::GenerationProgress;
@@ -164,6 +163,9 @@ impl Control {
         if !self.ports.tcp.is_waiting() {
             self.handover.report_ready(&self.settings);
         }
+
+        // The auditor only reports, so clients do not wait for it.
+        self.config.audit();
         self.publish_view();
     }
 
@@ -306,8 +308,8 @@ impl Control {
 
     /// Notifies the other components of how the last compile differs from `before`.
     fn follow_compile(&mut self, before: &Compiled, changes: &Changes) {
+        self.config.auditor.follow(changes, &self.config.compiled);
         let config = &self.config;
-        lost_guards::report(changes, &before.snapshot, &config.compiled.snapshot);
         self.certificates
             .issuers
             .follow(before, &config.compiled, &config.store, changes);

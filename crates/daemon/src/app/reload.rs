@@ -4,6 +4,8 @@
 //! generation keeps the old value and requests a new generation from the supervisor.
 
 use portcullis_base::clock::now;
+use portcullis_base::diagnostics::Reason;
+use portcullis_settings::load::removed_restrictions;
 use portcullis_settings::field::display;
 use portcullis_settings::reload::{Applied, SettingsReload};
 use portcullis_settings::{ChangeClass, SettingChange};
@@ -57,6 +59,15 @@ impl Control {
         // snapshot.
         self.tickets.keys.set_lifetime(settings.ssl_session_timeout);
         self.certificates.follow_settings(&settings);
+        // A truncated or emptied file looks like an intended removal.
+        for field in removed_restrictions(&self.settings, &settings) {
+            tracing::warn!(
+                field,
+                reason = Reason::GuardRemoved.as_str(),
+                "The setting is now empty. If that is not intended, restore it."
+            );
+        }
+
         suspects::exempt_restricting_objects(&settings);
         self.inputs.watchers.update(&settings);
         self.inputs.read_databases(&settings);

@@ -3,7 +3,6 @@
 pub(crate) mod admin_port;
 pub(crate) mod announcement;
 mod diagnostics;
-pub(crate) mod lost_guards;
 mod view;
 
 use std::sync::Arc;

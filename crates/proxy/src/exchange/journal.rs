@@ -139,6 +139,11 @@ impl Journal {
         Rc::new(journal)
     }
 
+    /// Stops logging, until the settings change.
+    pub fn silence(&self) {
+        self.logging.take();
+    }
+
     pub fn apply(&self, settings: &Settings) {
         // The access log uses level info.
         let logged = settings.access_log && settings.log_level >= LogLevel::Info;

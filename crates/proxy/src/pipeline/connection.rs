@@ -42,6 +42,8 @@ pub struct ClientConnection {
     pub site: SiteKey,
     /// Whether the connection arrived at `redirect-port`.
     pub only_redirects: bool,
+    /// In a dry run: the client counts as one that every guard admits.
+    pub(super) is_admitted: bool,
     /// `None` over plain HTTP.
     pub tls: Option<ServedIdentity>,
     /// Set at a waypoint: the tunnel that carries the connection.
@@ -108,6 +110,7 @@ impl ClientConnection {
             info,
             site,
             only_redirects: false,
+            is_admitted: false,
             tls,
             tunnel: None,
             subrequest: None,

@@ -55,6 +55,8 @@ pub struct FilterField {
 pub struct AccessState {
     /// The Gateway's guards, once they have allowed the request.
     pub gateway: Option<Arc<Route>>,
+    /// Set by `route`, if the request must pass the guards of another rule besides its own.
+    pub covering: Option<CoveringRule>,
     /// The identities that the Gateway's guards have verified, for the route's limits.
     pub identities: Identities,
     /// Set if an API key or a password has admitted the request.
@@ -66,6 +68,13 @@ pub struct AccessState {
     pub trusted_fields: Vec<HeaderName>,
     /// Fields for the response, from the Services that allowed the request.
     pub for_client: Vec<FilterField>,
+}
+
+/// A rule whose guards cover a request that a less specific route forwards.
+pub struct CoveringRule {
+    pub route: Arc<Route>,
+    /// The results of its snippet.
+    pub scripted: Box<SnippetState>,
 }
 
 /// Proof that a listener's filters have allowed a request.
@@ -144,6 +153,12 @@ impl<'a> RequestContext<'a> {
             accel,
             plan,
         }
+    }
+
+    /// Takes the rule whose guards the request must pass besides those of its route.
+    #[inline]
+    pub fn take_covering(&mut self) -> Option<CoveringRule> {
+        self.filtering.as_mut()?.covering.take()
     }
 
     /// Whether a Gateway's guard or a listener's filter has set this request field.

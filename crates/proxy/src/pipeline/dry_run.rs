@@ -1,5 +1,7 @@
 //! Runs the stages for a request without forwarding it, and skips the rules that would wait.
 
+pub mod passage;
+
 use std::sync::Arc;
 
 use http::header::LOCATION;
@@ -10,11 +12,11 @@ use portcullis_snapshot::access::providers::IdentityProvider;
 use portcullis_snapshot::backends::clusters::Cluster;
 use portcullis_snapshot::mesh::edge::BackendLink;
 use portcullis_snapshot::routing::gateways::ListenerFilters;
-use portcullis_snapshot::routing::hosts::Route;
+use portcullis_snapshot::routing::hosts::{HostConfig, Route};
 use portcullis_telemetry::reasons::Reason;
 
 use super::connection::ClientConnection;
-use super::context::RequestContext;
+use super::context::{CoveringRule, RequestContext};
 use super::prepare::{destination, rewrite};
 use super::receive::request::ClientRequest;
 use super::refusal::Refusal;
@@ -33,6 +35,9 @@ pub struct Routing {
     /// Set if the Gateway has guards, and the request gets past its address rules and fail-closed
     /// rules.
     pub of_gateway: Option<Admission>,
+    /// The rule whose guards cover the request although `route` takes it. Its admission is set if
+    /// the request gets past its address rules.
+    pub covering: Option<(Arc<Route>, Option<Admission>)>,
     /// Set if the listener's filters must allow the request first.
     pub listener_filters: Option<Arc<ListenerFilters>>,
     pub route: Option<Arc<Route>>,
@@ -44,7 +49,9 @@ pub struct Routing {
 
 #[derive(Default)]
 struct Admissions {
+    host: Option<Arc<HostConfig>>,
     gateway: Option<Admission>,
+    covering: Option<(Arc<Route>, Option<Admission>)>,
     route: Option<Admission>,
 }
 
@@ -106,18 +113,10 @@ impl ClientConnection {
         let mut head = request.map(|()| RequestBody::Empty);
         let settings = self.pipeline.settings();
         let mut context = RequestContext::new(self, &settings, &head, None);
-        let mut authority = None;
         let mut admissions = Admissions::default();
+        let outcome = Self::simulate_bounded(&mut head, &mut context, &mut admissions);
 
-        let outcome = work::bounded(|| {
-            Self::simulate(&mut head, &mut authority, &mut context, &mut admissions)
-        })
-        .unwrap_or_else(|| Err(Refusal::matching_limit()));
-        let outcome = outcome.map_err(LocalResponse::from);
-
-        // The trace is cleared here and the route is taken below, or the record would export a span
-        // and count the request in its route's metrics.
-        context.record.trace = None;
+        // The route is taken, or the record would count the request in that route's metrics.
         let listener_filters = context
             .filtering
             .take()
@@ -127,11 +126,30 @@ impl ClientConnection {
             is_relayed: false,
             is_for_solver: context.plan.is_for_solver,
             of_gateway: admissions.gateway,
+            covering: admissions.covering,
             listener_filters,
             route: context.record.route.take().map(Handle::unwrap_or_clone),
             admission: admissions.route,
             outcome,
         }
+    }
+
+    /// Runs [`Self::simulate`] within the caller's work allowance, or else within that of a request.
+    fn simulate_bounded(
+        head: &mut Request<RequestBody>,
+        context: &mut RequestContext<'_>,
+        admissions: &mut Admissions,
+    ) -> Result<Forwarding, LocalResponse> {
+        let mut simulate = || Self::simulate(head, &mut None, context, admissions);
+        let outcome = if work::is_metered() {
+            simulate()
+        } else {
+            work::bounded(simulate).unwrap_or_else(|| Err(Refusal::matching_limit()))
+        };
+
+        // Otherwise the record would export a span.
+        context.record.trace = None;
+        outcome.map_err(LocalResponse::from)
     }
 
     /// Follows the stages up to `prepare`, and assumes that each guard that would wait allows the
@@ -143,6 +161,11 @@ impl ClientConnection {
         admissions: &mut Admissions,
     ) -> Result<Forwarding, Box<Refusal>> {
         let mut request = receive::receive(head, authority, context)?;
+        if context.connection.is_admitted {
+            request.exempt_from_address_rules();
+            admissions.host = route::host_of(&request);
+        }
+
         let matched = loop {
             match route::select(&mut request, context)? {
                 RouteSelection::Matched(matched) => break matched,
@@ -160,6 +183,14 @@ impl ClientConnection {
             }
         };
 
+        if let Some(CoveringRule { route, scripted }) = context.take_covering() {
+            let (_, admission) = admissions.covering.insert((route.clone(), None));
+            let guards = MatchedRoute::for_guards(route);
+            let own = context.scripted.replace(scripted);
+            let outcome = simulate_access(&request, &guards, context, admission);
+            context.scripted = own;
+            outcome.map_err(|refusal| refusal.by_route(&guards.route))?;
+        }
         simulate_access(&request, &matched, context, &mut admissions.route)?;
 
         // A route with filters defers its redirect until they have allowed the request.
@@ -206,6 +237,10 @@ fn simulate_access(
     context: &mut RequestContext<'_>,
     admission: &mut Option<Admission>,
 ) -> Result<(), Box<Refusal>> {
+    if context.connection.is_admitted {
+        return Ok(());
+    }
+
     let authenticates = access::check_without_credentials(request, matched, context)?;
     let admission = admission.insert(Admission {
         authenticates,

@@ -7,6 +7,7 @@
 //! certificates, snippet restrictions, the other readings of the path, and unenforceable settings.
 //! [`find`] gives their order and the reasons for it.
 
+mod covering;
 mod guests;
 mod local;
 mod logins;
@@ -78,6 +79,12 @@ pub fn select(
     apply_input_rules(request, &matched.route, context.scripted.as_deref());
     Refusal::check_work()?;
     Ok(selection)
+}
+
+/// Returns the host whose rules get the request.
+pub fn host_of(request: &ClientRequest<'_>) -> Option<Arc<HostConfig>> {
+    let (view, _) = matching::find(request, request.snapshot());
+    view.rules.cloned()
 }
 
 /// Removes forged identity fields and login cookies, which routing must not see, and then routes.
@@ -237,6 +244,17 @@ fn find(
         certificate.check_route(view, reached)?;
     }
     let mut route = selected?;
+
+    // A regular expression or a `location` may have taken the request from a longer, guarded rule.
+    if host.guard_index.may_be_outranked
+        && let Some(rule) = covering::apply(view, host, &mut route, context)?
+    {
+        certificate.check_route(view, &rule)?;
+        if may_answer {
+            redirects::to_https(view, host, &rule)?;
+        }
+        check_plain_http(view, host, &rule, context)?;
+    }
     let readings = readings::check(view, host, &mut route, context.scripted.as_deref())?;
 
     // A backend could read the path as another route's. That route may have taken over the request,
@@ -250,6 +268,7 @@ fn find(
     if may_answer {
         redirects::to_https(view, host, &route)?;
     }
+    covering::require_tls(view, host, &route)?;
     let certificate = certificate
         .fields
         .or(check_plain_http(view, host, &route, context)?);
@@ -303,6 +322,7 @@ fn answer_without_credentials(
 
     context.plan.cors = CrossOrigin::check(view.request, route)?;
     redirects::to_https(view, host, route)?;
+    covering::require_tls(view, host, route)?;
 
     // A route that redirects plain HTTP to HTTPS counts as such a redirect too, unless it has
     // `ExternalAuth` filters, which must allow the request first.

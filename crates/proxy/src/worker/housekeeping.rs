@@ -119,7 +119,7 @@ mod tests {
     #[tokio::test]
     async fn idle_worker_releases_handles_on_a_new_snapshot() {
         let snapshot = Arc::new(snapshot());
-        let pipeline = pipeline(&snapshot).unwrap();
+        let pipeline = pipeline(&snapshot);
         let state = pipeline.worker.clone();
         let worker = Worker {
             pipeline,

@@ -113,6 +113,11 @@ impl ApiKeys {
         Some((ApiKeyId(*digest), name))
     }
 
+    /// Whether `other` has each of these keys.
+    pub fn is_within(&self, other: &Self) -> bool {
+        self == other || self.names.keys().all(|key| other.names.contains_key(key))
+    }
+
     pub fn contains(&self, key: ApiKeyId) -> bool {
         self.names.contains_key(&key.0)
     }

@@ -105,6 +105,10 @@ impl Authentication {
         self.0.insert(at, rule);
     }
 
+    pub fn retain(&mut self, keep: impl Fn(&AuthRule) -> bool) {
+        self.0.retain(keep);
+    }
+
     pub fn remove_password(&mut self) {
         self.0.retain(|rule| !matches!(rule, AuthRule::Password(_)));
     }

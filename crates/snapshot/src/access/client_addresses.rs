@@ -4,6 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 use ipnet::{IpNet, Ipv4Subnets, Ipv6Subnets};
+use portcullis_snippets::Snippet;
 
 use crate::mesh::policies::canonical_network;
 
@@ -82,6 +83,16 @@ fn merged(networks: &[IpNet]) -> Ranges {
     merged.into()
 }
 
+/// Returns the first address in `network`, and the first one after it. Only there can a rule that
+/// names the network change its answer.
+pub fn boundaries(network: &IpNet) -> [IpAddr; 2] {
+    let after = match network.broadcast() {
+        IpAddr::V4(last) => Ipv4Addr::from_bits(last.to_bits().wrapping_add(1)).into(),
+        IpAddr::V6(last) => Ipv6Addr::from_bits(last.to_bits().wrapping_add(1)).into(),
+    };
+    [network.network(), after]
+}
+
 fn number(address: IpAddr) -> u128 {
     match address {
         IpAddr::V4(address) => address.to_bits().into(),
@@ -130,6 +141,26 @@ impl SourceRanges {
                 .as_ref()
                 .is_none_or(|allowed| allowed.contains(client))
     }
+}
+
+/// Returns whether the address lists and the `allow` and `deny` rules allow `client` (`true`), deny
+/// it, or do not name it. The first of `blocks` with a rule for the client decides for all of them.
+#[inline]
+pub fn verdict<'a>(
+    sources: Option<&SourceRanges>,
+    blocks: impl IntoIterator<Item = &'a Arc<Snippet>>,
+    client: IpAddr,
+) -> Option<bool> {
+    if sources.is_some_and(|sources| !sources.admit(client)) {
+        return Some(false);
+    }
+
+    // An allowlist that has not denied the client names it. Being absent from a denylist is no
+    // allowance, and so no credential for `satisfy: any`.
+    let is_listed = sources.is_some_and(SourceRanges::has_allowlist);
+    let mut blocks = blocks.into_iter();
+    let outcome = blocks.find_map(|block| block.access.outcome(client));
+    outcome.or(is_listed.then_some(true))
 }
 
 #[cfg(test)]

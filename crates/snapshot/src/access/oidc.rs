@@ -102,7 +102,7 @@ pub struct OidcCredentials {
 #[derive(Debug, PartialEq)]
 pub struct LoginCondition {
     /// The rule, with its values sorted.
-    rule: ClaimRule,
+    pub rule: ClaimRule,
     /// The claim as text.
     pub name: Box<str>,
 }

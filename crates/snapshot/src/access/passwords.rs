@@ -120,6 +120,13 @@ impl Users {
     }
 
     /// The length keeps the name apart from the entry, so that different lists never hash alike.
+    /// Whether `other` has each of these users, with the same hash.
+    pub fn is_within(&self, other: &Self) -> bool {
+        let mut users = self.by_name.iter();
+        self == other
+            || self.digests.is_empty() && users.all(|(name, it)| other.by_name.get(name) == Some(it))
+    }
+
     fn add_to_content(&mut self, name: &[u8], entry: &[u8]) {
         let mut context = Context::new(&SHA256);
         for part in [&self.content[..], &name.len().to_le_bytes(), name, entry] {

@@ -11,6 +11,7 @@ use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::names::{HostName, HostPattern};
 use portcullis_tls::policy::TlsPolicy;
+use serde::{Deserialize, Serialize};
 
 use super::host_tree::HostTree;
 use super::hosts::{HostConfig, HostOwnership, Passthrough, PassthroughHost, Route, RoutePolicy};
@@ -20,7 +21,7 @@ use crate::backends::clusters::ClusterMap;
 use crate::tls::listener_certificates::ListenerCertificates;
 
 /// The local port of a connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum SiteKey {
     /// The gateway's HTTP port, which Ingresses and Gateways share.
     Http,
@@ -107,6 +108,8 @@ pub enum RoutingApi {
 pub struct Listener {
     /// The unique ID, `Kind namespace/name/listener`. It is empty for the Ingress listener.
     pub id: Arc<str>,
+    /// The Gateway, also for a listener of one of its ListenerSets.
+    pub gateway: Option<ObjectName>,
     pub api: RoutingApi,
     /// Hosts by route hostname, which can be wider than the listener's hostname and the request's
     /// host.
@@ -253,6 +256,7 @@ impl Listener {
     pub(crate) fn for_ingresses() -> Self {
         Self {
             id: "".into(),
+            gateway: None,
             api: RoutingApi::Ingress,
             hosts: HostTree::default(),
             certificates: ListenerCertificates::default(),
@@ -489,6 +493,17 @@ impl Listener {
 }
 
 impl Snapshot {
+    /// Returns the two ports of Ingresses, and then the other TCP ports of Gateways.
+    pub fn sites(&self) -> impl Iterator<Item = SiteKey> {
+        let own = self.gateways.0.keys().filter(|site| !site.has_ingresses());
+        [SiteKey::Http, SiteKey::Https].into_iter().chain(own.copied())
+    }
+
+    /// Whether the connections to `site` start with a TLS handshake.
+    pub fn is_tls(&self, site: SiteKey) -> bool {
+        site == SiteKey::Https || self.gateways.site(site).is_some_and(|site| site.is_tls)
+    }
+
     /// Returns the listener that serves `host` on a site. The Ingress listener comes last, and only
     /// on the ports that Ingresses share with Gateways.
     #[inline]

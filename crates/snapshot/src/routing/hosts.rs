@@ -1,5 +1,6 @@
 //! Hosts and their routes.
 
+pub mod covering;
 pub mod guards;
 
 use std::collections::BTreeMap;

@@ -53,21 +53,6 @@ impl Rewrite {
         )
     }
 
-    /// Returns the path that the backend gets for `path`, with empty variables. Returns `None` if
-    /// the rule keeps paths, or if the rewrite fails.
-    pub fn example_path(&self, path: &str) -> Option<String> {
-        if let Some(change) = &self.path {
-            return Some(change.apply(path));
-        }
-        let mut target = self
-            .target
-            .as_ref()?
-            .fill(&self.captures(path), None)
-            .ok()?;
-        target.truncate(target.find('?').unwrap_or(target.len()));
-        Some(target)
-    }
-
     /// Returns the new path without the parts that come from the request, or `None` if the rule
     /// keeps paths.
     pub fn written(&self) -> Option<String> {

@@ -184,7 +184,19 @@ impl RoutePolicy {
 
     pub fn guards_of_location(&self, path: &LocationPath) -> Option<&LocationGuards> {
         let all = self.location_guards.as_ref()?;
-        all.iter().find(|guards| guards.path == *path)
+        let mut authors = all.iter().filter(|guards| guards.path == *path);
+
+        // Several objects can have the same location, and one of them may be the only one with
+        // guards.
+        let first = authors.clone().next();
+        let is_guarded = |it: &&LocationGuards| !it.authentication.is_empty() || it.sources.is_some();
+        authors.find(is_guarded).or(first)
+    }
+
+    /// Whether the `server-snippet` of `object` has a location for `path`.
+    pub fn has_location_of(&self, object: &ObjectName, path: &LocationPath) -> bool {
+        let mut all = self.location_guards.iter().flat_map(|all| &**all);
+        all.any(|guards| guards.owner == *object && guards.path == *path)
     }
 
     /// Returns the Gateway whose guards a client must pass first, and the policy that holds them.
@@ -218,7 +230,7 @@ pub enum VariantScope {
     AnyService,
 }
 
-/// The guards that a `location` in a `server-snippet` keeps from its object.
+/// A `location` in a `server-snippet`, with its object and the guards that it keeps from there.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LocationGuards {
     pub path: LocationPath,
@@ -226,6 +238,8 @@ pub struct LocationGuards {
     pub authentication: Authentication,
     pub sources: Option<Arc<SourceRanges>>,
     pub satisfy: Satisfy,
+    /// Applies if the location asks for credentials.
+    pub redirect: HttpsRedirect,
 }
 
 /// When plain HTTP is answered with a redirect to HTTPS.

@@ -7,7 +7,6 @@ use ahash::HashMap;
 
 use super::cost::Cost;
 use super::files::{FileAccounts, SharedFile};
-use super::removed::RemovedGuard;
 use super::{ObjectRefusal, ObjectVersion};
 use crate::objects::Coverage;
 use crate::routes::gateway::ObjectKey;
@@ -26,8 +25,6 @@ pub(crate) struct BudgetLedger {
     /// Coverages that wait for the end of the batch, when their last good version is known.
     pub(super) closing: BTreeMap<ObjectKey, Coverage>,
     pub(super) displaced: HashMap<ObjectKey, Displaced>,
-    /// Guards that earlier versions had and the newest one lacks, most recently removed first.
-    pub(super) removed_guards: HashMap<ObjectKey, Vec<RemovedGuard>>,
     /// Gateways and ListenerSets without a good version.
     pub(super) without_good_version: BTreeSet<ObjectKey>,
 }

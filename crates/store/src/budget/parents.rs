@@ -13,14 +13,10 @@ use crate::routes::guards::NamedGuard;
 type ListenerSpecs = Box<[Arc<ListenerSpec>]>;
 
 impl Store {
-    /// Stores a valid Gateway or ListenerSet, and warns about the guards that it removes.
+    /// Stores a valid Gateway or ListenerSet.
     pub(crate) fn put_parent(&mut self, new: Object) {
         let key = (new.kind(), new.metadata().name.clone());
-        let old = self.last_good_parent(&key);
         self.ledger.without_good_version.remove(&key);
-        if let Some(old) = old {
-            self.compare_guards(&key, &outline(&old), &outline(&new));
-        }
         self.gateways.put(new, &mut self.changes);
     }
 
@@ -156,14 +152,6 @@ fn closed(listener: &ListenerSpec) -> ListenerSpec {
         not_understood: listener.not_understood.clone().or(Some(INVALID.into())),
         ..listener.clone()
     }
-}
-
-/// Returns all guards of a Gateway or ListenerSet, without their values.
-pub(super) fn outline(object: &Object) -> GuardScopes<'_> {
-    let (listeners, frontend) = parts(object);
-    GuardScopes::from_listeners(listeners.iter().map(Arc::as_ref), frontend)
-        .with_annotations(annotation_guards(object))
-        .without_details()
 }
 
 fn parts(object: &Object) -> (&[Arc<ListenerSpec>], Option<&FrontendTls>) {

@@ -11,16 +11,11 @@ use portcullis_snapshot::routing::paths::patterns::PathPattern;
 
 use super::cost::{BudgetMeasure, Cost};
 use super::{closed, routes};
-use crate::changes::GuardedPath;
 use crate::protects::GuardScopes;
 use crate::routes::effects::Effects;
 use crate::routes::gateway::{GatewayRoute, ObjectKey};
 use crate::routes::path_patterns::{PathPatterns, SharedPatterns};
 use crate::routes::{CanaryRole, Class, RouteOwner, RouteSet};
-
-/// The maximum number of a deleted object's paths that are remembered for warnings about its
-/// guards.
-const MAX_GUARDED_PATHS: usize = 16;
 
 /// One translated version of an Ingress or a Gateway API route.
 #[derive(Clone, PartialEq)]
@@ -109,20 +104,6 @@ impl ObjectVersion {
         }
     }
 
-    /// Returns the first few paths that have a guard.
-    pub(super) fn guarded_paths(&self) -> Vec<GuardedPath> {
-        // A route's paths have no host of their own, so its first hostname stands for all.
-        let hostname = match self {
-            Self::Ingress(_) => None,
-            Self::Route(route) => route.hostnames().first(),
-        };
-        self.restrictions()
-            .paths()
-            .filter_map(|(path, _)| Some((path.host.or(hostname)?.clone(), path.text().into())))
-            .take(MAX_GUARDED_PATHS)
-            .collect()
-    }
-
     fn effects(&self) -> &Effects {
         match self {
             Self::Ingress(set) => &set.effects,
@@ -199,13 +180,6 @@ impl ObjectVersion {
     /// Describes a guard that `old` lacks, or has with a different value.
     pub(super) fn guard_added_to(&self, old: &Self) -> Option<String> {
         self.protects().first_missing_from(&old.protects())
-    }
-
-    /// Returns the guards without their values.
-    pub(super) fn restrictions(&self) -> GuardScopes<'_> {
-        self.protects()
-            .without_details()
-            .with_claims(self.effects())
     }
 
     pub(super) fn protects(&self) -> GuardScopes<'_> {

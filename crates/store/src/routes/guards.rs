@@ -19,8 +19,7 @@ pub enum GuardClass {
     Throttles,
     /// A snippet that only sets headers, as most do.
     Passive,
-    /// A mistake that makes the routes fail closed, such as a misspelled guard. Fixing it does not
-    /// count as removing a guard.
+    /// A mistake that makes the routes fail closed, such as a misspelled guard.
     Mistake,
 }
 
@@ -53,11 +52,6 @@ impl NamedGuard {
     pub(crate) fn is_among(&self, guards: &[Self]) -> bool {
         let is_same = |other: &Self| self.kind() == other.kind() && self.digest == other.digest;
         guards.iter().any(is_same)
-    }
-
-    /// Whether this is a maintenance page, which is meant to be removed again.
-    pub(crate) fn is_maintenance(&self) -> bool {
-        self.name == "fixed-response-status" && self.digest == digest("503")
     }
 
     /// Returns the name by which guards are compared. The allowlist annotation has two names.

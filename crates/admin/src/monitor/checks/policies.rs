@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use portcullis_base::diagnostics::{self, ObjectRef};
 use portcullis_base::names::kind::Kind;
 use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::access::client_addresses;
 use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
 use portcullis_snapshot::mesh::edge::BackendLink;
 use portcullis_snapshot::mesh::mesh_services::Waypoint;
@@ -223,11 +224,5 @@ fn boundaries(policy: &MeshPolicy) -> impl Iterator<Item = IpAddr> {
             AttributeValues::SourceIps(networks) => &networks[..],
             _ => &[],
         });
-    networks.flat_map(|network| {
-        let after = match network.broadcast() {
-            IpAddr::V4(last) => Ipv4Addr::from_bits(last.to_bits().wrapping_add(1)).into(),
-            IpAddr::V6(last) => Ipv6Addr::from_bits(last.to_bits().wrapping_add(1)).into(),
-        };
-        [network.network(), after]
-    })
+    networks.flat_map(client_addresses::boundaries)
 }

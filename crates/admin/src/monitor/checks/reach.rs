@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use http::Uri;
+use portcullis_audit::examples::Example;
+use portcullis_audit::probe::{Fate, Port, Prober};
 use portcullis_base::diagnostics::{ObjectRef, Reason};
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::gateways::{Listener, SiteKey};
 use portcullis_snapshot::routing::hosts::{Route, RouteAction};
-use portcullis_snapshot::routing::redirects::{RedirectScope, RequestedUrl};
 
 use super::HostChecks;
 use crate::monitor::affected::listener_hosts;
@@ -21,8 +21,8 @@ use crate::monitor::problem::{ServingProblem, ServingState};
 const MAX_FOLLOWED: usize = 16;
 
 /// A redirect to HTTPS that keeps the host, and therefore the address.
-struct HttpsHop<'a> {
-    rule: &'a Route,
+struct HttpsHop {
+    rule: Arc<Route>,
     port: u16,
     path: String,
     /// `None` if the address has no such port.
@@ -33,10 +33,10 @@ impl HostChecks<'_> {
     /// Returns the problems that keep clients from reaching the host's routes.
     pub fn check_reach(&self, host: &ServedHost) -> impl Iterator<Item = ServingProblem> {
         let name = host.pattern.to_string();
-        let hops = https_redirects(&self.configuration.snapshot, host, &name);
+        let hops = https_redirects(&self.prober, host, &name);
         let broken_redirect = hops
             .iter()
-            .find_map(|hop| self.broken_redirect(&host.pattern, &name, hop));
+            .find_map(|hop| self.broken_redirect(&host.pattern, hop));
         let of_listeners = host.unreached.as_ref().map(|route| self.unreached(route));
         of_listeners.into_iter().chain(broken_redirect)
     }
@@ -54,7 +54,7 @@ impl HostChecks<'_> {
         }
 
         let snapshot = &*self.configuration.snapshot;
-        let hops = https_redirects(snapshot, host, name);
+        let hops = https_redirects(&self.prober, host, name);
         let mut targets: Vec<_> = hops.iter().filter_map(|hop| hop.target).collect();
         targets.dedup();
         targets.retain(|target| snapshot.host_pattern(*target, Some(name)).is_some());
@@ -94,8 +94,7 @@ impl HostChecks<'_> {
     fn broken_redirect(
         &self,
         host: &HostPattern,
-        name: &str,
-        hop: &HttpsHop<'_>,
+        hop: &HttpsHop,
     ) -> Option<ServingProblem> {
         let snapshot = &*self.configuration.snapshot;
         let problem = |rule: &Route, symptom, fault: &str, action| {
@@ -113,10 +112,10 @@ impl HostChecks<'_> {
 
         // A site is one listening address and port. `hop.target` is `None` if the address does not
         // listen on the redirect's port.
-        let is_served = |target: &SiteKey| serves(snapshot, *target, host, hop.rule);
+        let is_served = |target: &SiteKey| serves(snapshot, *target, host, &hop.rule);
         let Some(target) = hop.target.filter(is_served) else {
             return Some(problem(
-                hop.rule,
+                &hop.rule,
                 "Redirect to nowhere",
                 "where no route has the host",
                 "Add an HTTPS listener and a route for the host, or remove the redirect",
@@ -124,10 +123,10 @@ impl HostChecks<'_> {
         };
 
         // The redirect is followed once. It loops if the target sends the same redirect again.
-        let next = hop_at(snapshot, target, name, &hop.path)?;
+        let next = hop_at(&self.prober, target, host, &hop.path)?;
         (next.target == hop.target && next.path == hop.path).then(|| {
             problem(
-                next.rule,
+                &next.rule,
                 "Redirect loop",
                 "even if the request has arrived there",
                 "Select only HTTP listeners with sectionName",
@@ -140,15 +139,12 @@ impl HostChecks<'_> {
 /// TLS. The gateway then cannot tell where its redirects lead.
 pub fn is_behind_balancer(snapshot: &Snapshot, site: SiteKey) -> bool {
     let settings = &snapshot.settings;
-    (settings.use_forwarded_headers || settings.use_proxy_protocol) && !is_tls(snapshot, site)
-}
-
-fn is_tls(snapshot: &Snapshot, site: SiteKey) -> bool {
-    site == SiteKey::Https || snapshot.gateways.site(site).is_some_and(|site| site.is_tls)
+    (settings.use_forwarded_headers || settings.use_proxy_protocol) && !snapshot.is_tls(site)
 }
 
 /// Returns the host's redirects on all ports, except from an Ingress to its own HTTPS.
-fn https_redirects<'a>(snapshot: &'a Snapshot, host: &ServedHost, name: &str) -> Vec<HttpsHop<'a>> {
+fn https_redirects(prober: &Prober, host: &ServedHost, name: &str) -> Vec<HttpsHop> {
+    let snapshot = &prober.snapshot;
     let has_listeners = host.listeners().next().is_some();
     let mut actions = host.routes.iter().map(|served| &served.rule.action);
     let has_redirect = actions.any(|action| matches!(action, RouteAction::Redirect(_)));
@@ -157,11 +153,8 @@ fn https_redirects<'a>(snapshot: &'a Snapshot, host: &ServedHost, name: &str) ->
         return Vec::new();
     }
 
-    let gateway_sites = snapshot.gateways.0.keys().take_while(|_| has_listeners);
-    let own = gateway_sites.copied().filter(|site| !site.has_ingresses());
-
     let mut hops = Vec::new();
-    for site in [SiteKey::Http, SiteKey::Https].into_iter().chain(own) {
+    for site in (snapshot.sites()).take_while(|site| has_listeners || site.has_ingresses()) {
         if is_behind_balancer(snapshot, site) {
             continue;
         }
@@ -172,71 +165,26 @@ fn https_redirects<'a>(snapshot: &'a Snapshot, host: &ServedHost, name: &str) ->
                     || !rules.has_tls && rules.wants_https(rule)
             });
             let followed = redirecting.take(MAX_FOLLOWED);
-            hops.extend(followed.filter_map(|(_, rule)| hop_at(snapshot, site, name, &rule.path)));
+            hops.extend(followed.filter_map(|(_, rule)| hop_at(prober, site, &host.pattern, &rule.path)));
         }
     }
     hops
 }
 
-/// Returns the redirect to HTTPS on the same host that a request for `path` gets if it matches no
-/// rule's conditions.
-fn hop_at<'a>(
-    snapshot: &'a Snapshot,
-    site: SiteKey,
-    name: &str,
-    path: &str,
-) -> Option<HttpsHop<'a>> {
-    let (host, rule) = snapshot.hosts_for(site, Some(name)).find_map(|host| {
-        let mut rule = host.routes.find(path)?;
-
-        // Rules with conditions, such as header matches, form a chain for their path. A plain
-        // request gets the rule at its end.
-        while rule.conditions().is_some() {
-            rule = rule.conditional.as_ref()?.otherwise.as_ref()?;
-        }
-        Some((host, &**rule))
-    })?;
-
-    let https = is_tls(snapshot, site);
-    let upgrades = !https && host.wants_https(rule);
-    let (port, path) = match &rule.action {
-        // The upgrade to HTTPS takes precedence over a redirect that can only change the path and
-        // query.
-        RouteAction::Redirect(redirect)
-            if !upgrades || redirect.location.scope() != RedirectScope::Host =>
-        {
-            let location = redirect.location.fill(&RequestedUrl {
-                https,
-                host: Some(name),
-                port: None,
-                path,
-                canonical: path,
-                query: None,
-            });
-            let url: Uri = location?.parse().ok()?;
-
-            // A redirect to another host leaves this address, so it cannot be followed.
-            if url.scheme_str() != Some("https") || url.host() != Some(name) {
-                return None;
-            }
-            let path = url.path_and_query()?.to_string();
-            (url.port_u16().unwrap_or(443), path)
-        }
-        // `use-port-in-redirects` makes the upgrade name the HTTPS port. Otherwise the client uses
-        // the default port.
-        _ if upgrades && rule.policy.port_in_redirects => {
-            (snapshot.settings.https_port, path.to_owned())
-        }
-        _ if upgrades => (443, path.to_owned()),
-        _ => return None,
+/// Returns the redirect to HTTPS on the same host that a plain request for `path` gets.
+fn hop_at(prober: &Prober, site: SiteKey, host: &HostPattern, path: &str) -> Option<HttpsHop> {
+    let visit = prober.visit(Port::Tcp(site), &host.example_name(), &Example::get(path))?;
+    let Fate::Upgraded(url) = &visit.fate else {
+        return None;
     };
 
+    let port = url.port_u16().unwrap_or(443);
     Some(HttpsHop {
-        rule,
+        rule: visit.route()?.clone(),
         port,
-        path,
+        path: url.path_and_query()?.to_string(),
         // The target is the TLS listener (`true`) on that port at the same address.
-        target: snapshot.gateways.site_beside(site, true, port),
+        target: prober.snapshot.gateways.site_beside(site, true, port),
     })
 }
 

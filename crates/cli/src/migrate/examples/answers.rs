@@ -104,12 +104,12 @@ pub struct DryRunGateway {
 }
 
 impl DryRunGateway {
-    pub fn new(snapshot: &Snapshot) -> io::Result<Self> {
+    pub fn new(snapshot: &Snapshot) -> Self {
         let snapshot = Arc::new(snapshot.clone());
-        Ok(Self {
-            simulator: Simulator::new(&snapshot)?,
+        Self {
+            simulator: Simulator::new(&snapshot),
             snapshot,
-        })
+        }
     }
 
     /// Sends `example`. Returns `None` if no client could send it, for instance because TLS forbids

@@ -153,7 +153,7 @@ impl<'a> LossFinder<'a> {
         Ok(Self {
             examined,
             settings: &examined.compiled.snapshot.settings,
-            gateway: DryRunGateway::new(&examined.compiled.snapshot)?,
+            gateway: DryRunGateway::new(&examined.compiled.snapshot),
             shared_snippets: SharedSnippets::new(examined, servers)?,
             closed_in_both,
         })

@@ -244,5 +244,5 @@ fn compile<'a>(
 
     settings.watch_ingress_without_class = true;
     let reduced = examine_batch(batch, settings)?;
-    Ok(DryRunGateway::new(&reduced.compiled.snapshot)?)
+    Ok(DryRunGateway::new(&reduced.compiled.snapshot))
 }

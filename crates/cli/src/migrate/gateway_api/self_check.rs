@@ -32,6 +32,7 @@ pub(super) fn compile_output(
     let OfflineGateway {
         mut store,
         compiled,
+        mut auditor,
         ingresses,
         ..
     } = examined;
@@ -57,6 +58,7 @@ pub(super) fn compile_output(
     }
     let changes = store.take_changes();
     let after = compile(&store, &changes, settings, &compiled, clock::now());
+    let after = auditor.judge(&store, &changes, after, clock::now());
 
     let is_converted = |diagnostic: &&Diagnostic| {
         diagnostic

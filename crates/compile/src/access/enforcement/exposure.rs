@@ -7,14 +7,12 @@ use portcullis_base::diagnostics::{Diagnostic, ObjectRef, quoted};
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::fail_closed::FailClosedCause;
-use portcullis_snapshot::routing::gateways::SiteKey;
 use portcullis_store::Store;
 use portcullis_store::objects::Kind;
 
 use super::mark_fail_closed;
 use crate::access::fail_closed::GuardTarget;
 use crate::routing::gateways::GatewayState;
-use crate::routing::subrequests::example_name;
 
 /// Returns the `warning` if another route serves a guarded path of `targets` without the guard, and
 /// an error if a path fails closed. If neither happens, the missing guard affects no request. A site
@@ -30,11 +28,6 @@ pub(super) fn diagnose(
     };
     let closure = FailClosedCause::Unenforced.of(object.clone());
 
-    // Another route can serve the paths on any port: the two that Ingresses use, or one of a
-    // Gateway.
-    let mut sites = BTreeSet::from([SiteKey::Http, SiteKey::Https]);
-    sites.extend(snapshot.gateways.0.keys());
-
     let mut exposed = BTreeSet::new();
     let mut closed = BTreeSet::new();
     let mut example = None;
@@ -44,9 +37,9 @@ pub(super) fn diagnose(
         let GuardTarget::Paths(pattern, paths) = target else {
             continue;
         };
-        let name = example_name(pattern);
-        for site in &sites {
-            let hosts = Vec::from_iter(snapshot.hosts_for(*site, Some(&name)));
+        let name = pattern.example_name();
+        for site in snapshot.sites() {
+            let hosts = Vec::from_iter(snapshot.hosts_for(site, Some(&name)));
             for path in paths.guarded.iter() {
                 let winners = path.winners(object, hosts.iter().map(|host| &host.routes));
                 if let Some(route) = winners.iter().find(|it| path.is_open_at(store, it)) {

@@ -201,7 +201,7 @@ impl<'a> BackendPort<'a> {
 }
 
 /// Returns the number in `spec.ports` of the TCP port that a route refers to.
-pub(crate) fn tcp_service_port(service: &Service, wanted: &ServicePortRef) -> Option<u16> {
+pub fn tcp_service_port(service: &Service, wanted: &ServicePortRef) -> Option<u16> {
     match find_port(service, wanted, PortProtocol::Tcp)? {
         BackendPort::Listed(port) => Some(port.port),
         BackendPort::Bare(_) => None,

@@ -211,7 +211,7 @@ impl EffectiveMtls<'_> {
         ports.filter(|(_, _, mode)| *mode != MtlsMode::Unset)
     }
 
-    pub(crate) fn has_own_mode(&self, port: u16) -> bool {
+    pub fn has_own_mode(&self, port: u16) -> bool {
         self.selected
             .and_then(|object| object.ports.get(&port))
             .is_some_and(|mode| *mode != MtlsMode::Unset)

@@ -32,7 +32,7 @@ use super::sharing;
 use super::state::{self, Attachment, Dirty, GatewayState, HostState, ListenerRoutes, MatchKey};
 use super::unattached::UnattachedRoutes;
 use crate::access::reserved_fields;
-use crate::access::shadowed_guards::guarded::{GuardedHost, has_guards};
+use crate::access::guarded::{GuardedHost, has_guards};
 use crate::phase::PhaseInput;
 use crate::rechecks::earliest;
 use crate::report::ReportSubject;
@@ -552,7 +552,7 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
             ..HostConfig::new(host.clone(), paths, options.client_auth, options.snippet)
         });
 
-        // The host is remembered for the check for shadowed guards. `hidden` are the matches that
+        // The host is remembered for the auditor. `hidden` are the matches that
         // an earlier match has kept out of the host, so their guards are not among the host's.
         if !hidden.is_empty() || has_guards(&host) {
             self.guarded.push(GuardedHost {

@@ -119,8 +119,10 @@ impl GatewayCompiler<'_> {
 
         // Ceded hosts are those that this listener leaves to a wider listener with an older route.
         let ceded = routes.ceded.keys().map(|host| (host.clone(), ()));
+        let parent = self.state.parents.get(&listener.id.parent);
         let served = Listener {
             id: listener.id.to_string().into(),
+            gateway: parent.map(|parent| parent.gateway_name().clone()),
             api: RoutingApi::Gateway,
             hosts: routes.hosts.clone(),
             certificates: certificates.unwrap_or_default(),

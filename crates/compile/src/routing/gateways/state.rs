@@ -20,11 +20,11 @@ use super::occupancy::PortUsage;
 use super::parents::{CheckedParent, Parents};
 use super::service_stats::KeptServiceStats;
 use super::unattached::UnattachedRoutes;
-use crate::access::shadowed_guards::guarded::GuardedHost;
+use crate::access::guarded::GuardedHost;
 
 /// The compiled Gateways, ListenerSets and routes, with the indexes between them.
 #[derive(Clone, Default)]
-pub(crate) struct GatewayState {
+pub struct GatewayState {
     pub(super) parents: Parents,
     pub(super) by_hostname: Arc<ListenerIndex>,
     pub(super) occupancy: Arc<PortUsage>,

@@ -198,7 +198,7 @@ impl GatewayCompiler<'_> {
 
             // This reports that the route's newest version was rejected, or else that an update has
             // removed one of its guards.
-            diagnostics.extend(store.refusal(key).or_else(|| store.removed_guard(key)));
+            diagnostics.extend(store.refusal(key));
 
             // The Services of other route kinds are checked with their clusters, but UDP routes
             // have none in the snapshot.

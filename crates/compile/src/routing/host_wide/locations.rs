@@ -206,9 +206,6 @@ fn location_guards(
             sources = None;
             satisfy = Satisfy::All;
         }
-        if authentication.is_empty() && sources.is_none() {
-            continue;
-        }
 
         let snippet = set.host_effects.snippet.iter();
         for location in snippet.flat_map(|snippet| &snippet.locations) {
@@ -218,6 +215,7 @@ fn location_guards(
                 authentication: authentication.clone(),
                 sources: sources.clone(),
                 satisfy,
+                redirect: policy.redirect,
             });
         }
     }

@@ -24,7 +24,7 @@ use portcullis_store::routes::{CanaryRole, PathRule, RouteSet, RuleAction, Servi
 use super::IngressHostCompiler;
 use super::paths::{self, PathKey};
 use super::syntax::RegexScope;
-use crate::access::shadowed_guards::guarded::{SAME_RULES, warning};
+use crate::access::guarded::{SAME_RULES, warning};
 use crate::routing::host_ingresses::HostIngresses;
 
 /// The set that a path is assigned to, and what it serves there.
@@ -255,7 +255,7 @@ impl<'a> IngressHostCompiler<'a> {
 
         Some(warning(
             (set.object(), rule.field.to_string()),
-            guard,
+            guard.name(),
             format_args!("the default backend of host {host}"),
             format_args!("{} ({})", winner.set.object(), serving.field),
             SAME_RULES,

@@ -43,13 +43,11 @@ pub fn preview(
     // A renewal may be waiting for its checks. Skip ahead by the longest usual wait, which is for a
     // CRL.
     if next.recheck_at().is_some_and(|at| at <= now + CRL_DOWNLOAD) {
-        next = compile(
-            store,
-            &Changes::default(),
-            settings,
-            &next,
-            now + CRL_DOWNLOAD,
-        );
+        let later = now + CRL_DOWNLOAD;
+        next = Compiled {
+            changed_hosts: next.changed_hosts.clone(),
+            ..compile(store, &Changes::default(), settings, &next, later)
+        };
     }
 
     // Only certificate problems are reported: invalid Secrets, the flaws that renewal checks find,

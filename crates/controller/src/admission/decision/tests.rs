@@ -15,6 +15,7 @@ const NOW: Timestamp = Timestamp::from_unix(1_900_000_000);
 struct World {
     store: Store,
     compiled: Compiled,
+    auditor: Auditor,
     settings: Arc<Settings>,
 }
 
@@ -33,6 +34,7 @@ impl World {
         let mut world = Self {
             store: Store::new(),
             compiled,
+            auditor: Auditor::default(),
             settings,
         };
         let service = json!({
@@ -57,7 +59,8 @@ impl World {
         };
         self.store.apply(Event::Apply(object));
         let changes = self.store.take_changes();
-        self.compiled = compile(&self.store, &changes, &self.settings, &self.compiled, NOW);
+        let next = compile(&self.store, &changes, &self.settings, &self.compiled, NOW);
+        self.compiled = self.auditor.judge(&self.store, &changes, next, NOW);
     }
 
     fn judge(&mut self, before: Option<&Value>, object: &Value) -> AdmissionDecision {
@@ -81,7 +84,7 @@ impl World {
         let candidate =
             AdmissionCandidate::take(&mut review, &AnnotationOptions::new(&self.settings));
         candidate
-            .map(|it| judge(it, &mut self.store, &self.compiled, &self.settings, NOW))
+            .map(|it| judge(it, &mut self.store, (&self.compiled, &self.auditor), &self.settings, NOW))
             .unwrap_or_default()
     }
 }

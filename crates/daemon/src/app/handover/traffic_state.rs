@@ -10,12 +10,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_admin::monitor;
+use portcullis_audit::removed::SavedRemovals;
 use portcullis_base::clock;
 use portcullis_base::text::SecretText;
 use portcullis_proxy::exchange::limiter::{self, Limiter};
 use portcullis_proxy::exchange::password_cache::PasswordCache;
 use portcullis_proxy::exchange::providers::SavedProvider;
-use portcullis_store::budget::SavedRemovals;
 use portcullis_telemetry::generations::GenerationState;
 use portcullis_tls::own_identity;
 use serde::{Deserialize, Serialize};
@@ -50,7 +50,7 @@ struct TrafficState {
     /// Key sets of the token issuers that routes refer to.
     providers: Vec<SavedProvider>,
     monitor: Option<monitor::SavedMonitor>,
-    removed_guards: Vec<SavedRemovals>,
+    lost_guards: Vec<SavedRemovals>,
     /// Only sent while a successor is starting, because there can be one for each certificate.
     predecessors: Vec<SavedPredecessor>,
 }
@@ -88,7 +88,7 @@ impl Control {
             issuer_keys: ca.map(|ca| ca.fetched_keys().all()).unwrap_or_default(),
             providers: self.workers.providers.save_state(),
             monitor: Some(self.reporting.admin.monitor.save_state()),
-            removed_guards: self.config.store.save_removed_guards(),
+            lost_guards: self.config.auditor.removed.save(),
             predecessors: Vec::new(),
         };
         if self.has_successor() {
@@ -135,9 +135,7 @@ impl Control {
 
         let monitor = &self.reporting.admin.monitor;
         monitor.restore_state(saved.monitor.unwrap_or_default());
-        self.config
-            .store
-            .restore_removed_guards(saved.removed_guards);
+        self.config.auditor.removed.restore(saved.lost_guards);
         predecessors::restore(saved.predecessors, &mut self.config);
 
         if let Some(ca) = &self.certificates.ca {

@@ -142,7 +142,7 @@ fn answer(review: ReviewRequest, config: &mut ConfigState, settings: &Arc<Settin
     let decision = judge(
         review.candidate,
         &mut config.store,
-        &config.compiled,
+        (&config.compiled, &config.auditor),
         settings,
         now(),
     );

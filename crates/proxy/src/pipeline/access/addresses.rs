@@ -1,7 +1,12 @@
 //! The address lists of a route, and `allow` and `deny` of snippets.
 
+use std::sync::Arc;
+
+use portcullis_snapshot::access::client_addresses::{SourceRanges, verdict};
 use portcullis_snapshot::routing::hosts::Route;
+use portcullis_snippets::Snippet;
 use portcullis_snippets::access_rules::Satisfy;
+use smallvec::SmallVec;
 
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::scripted::SnippetState;
@@ -65,41 +70,51 @@ fn match_address(
         return AddressMatch::DeniedByHost;
     }
 
-    let sources = route.policy.sources.as_deref();
-    let own = route
-        .policy
-        .snippet
-        .as_ref()
-        .map(|snippet| &snippet.access)
-        .filter(|rules| !rules.is_empty());
-    // As in nginx, a route's rules replace its host's. ACME challenges inherit none, so that the CA
-    // can reach them.
-    let inherits = sources.is_none() && !route.policy.is_challenge;
-    let rules = match (own, scripted) {
-        (None, Some(scripted)) if inherits => scripted.host.as_ref().map(|host| &host.access),
-        _ => own,
-    };
-
-    // The rules return `Some(true)` for `allow` and `Some(false)` for `deny`. Only an explicit
-    // allowance counts as a credential for `satisfy: any`, so a client that no rule names is
-    // `Unlisted`.
-    let listing = |address| match rules.and_then(|rules| rules.outcome(address)) {
-        _ if sources.is_some_and(|sources| !sources.admit(address)) => AddressMatch::Denied,
-        Some(false) => AddressMatch::Denied,
-        Some(true) => AddressMatch::Allowed,
-        // An allowlist that did not deny the client in the first arm has named it. Being absent
-        // from a denylist is no allowance.
-        None if sources.is_some_and(|sources| sources.has_allowlist()) => AddressMatch::Allowed,
-        None => AddressMatch::Unlisted,
-    };
+    let (sources, blocks) = applicable(route, scripted);
+    let listing = |address| verdict(sources.map(Arc::as_ref), blocks.iter().copied(), address);
 
     // If the client has several possible addresses, the least favorable one counts.
     let address = &request.visitor().address;
-    if address.all(|address| listing(address) == AddressMatch::Allowed) {
+    if address.all(|address| listing(address) == Some(true)) {
         AddressMatch::Allowed
-    } else if address.all(|address| listing(address) != AddressMatch::Denied) {
+    } else if address.all(|address| listing(address) != Some(false)) {
         AddressMatch::Unlisted
     } else {
         AddressMatch::Denied
     }
+}
+
+/// Returns the address lists that apply to a request, and the blocks whose `allow` and `deny` rules
+/// do, the innermost first.
+#[inline]
+pub fn applicable<'a>(
+    route: &'a Route,
+    scripted: Option<&'a SnippetState>,
+) -> (Option<&'a Arc<SourceRanges>>, SmallVec<&'a Arc<Snippet>, 3>) {
+    let sources = route.policy.sources.as_ref();
+    let mut blocks = SmallVec::new();
+    let Some(scripted) = scripted else {
+        return (sources, blocks);
+    };
+
+    // ACME challenges inherit no rules, so that the CA can reach them.
+    let inherits = !route.policy.is_challenge;
+
+    // In a site file, refusals add up: a block without a rule for the client leaves it to the
+    // enclosing one. A location with rules of its own has replaced those of its route in `route`.
+    if route.owner.site().is_some() {
+        let base = &scripted.base.as_deref().unwrap_or(route).policy;
+        blocks.extend(scripted.locations.iter().rev().chain(&base.snippet));
+        if inherits {
+            blocks.extend(scripted.guest_server.iter().chain(&scripted.host));
+        }
+        return (sources.or(base.sources.as_ref()), blocks);
+    }
+
+    // As in nginx, a route's rules replace its host's.
+    let own = route.policy.snippet.as_ref();
+    let own = (scripted.innermost_rules()).or(own.filter(|it| !it.access.is_empty()));
+    let of_host = (scripted.host.as_ref()).filter(|_| inherits && sources.is_none());
+    blocks.extend(own.or(of_host));
+    (sources, blocks)
 }

@@ -80,6 +80,13 @@ fn is_unencrypted(view: &RouteView<'_>) -> bool {
     view.connection().tls.is_none() && view.request.sender().is_peer()
 }
 
+/// Whether the client cannot have presented a certificate. In a dry run without a handshake, an
+/// admitted client of an HTTPS port counts as one that has.
+fn lacks_handshake(view: &RouteView<'_>) -> bool {
+    let connection = view.connection();
+    is_unencrypted(view) && !(connection.is_admitted && connection.info.https)
+}
+
 /// Applies all `rules`, and records the verdict of the first one that reads the certificate.
 #[inline(never)]
 fn check_over_tls(
@@ -230,7 +237,7 @@ pub fn check_unencrypted(
     route: &Route,
 ) -> Result<Option<Box<CertificateFields>>, Box<Refusal>> {
     let rules = host.client_rules(Some(route));
-    if rules.is_empty() || !is_unencrypted(view) {
+    if rules.is_empty() || !lacks_handshake(view) {
         return Ok(None);
     }
 
@@ -256,7 +263,7 @@ pub fn check_unencrypted(
 /// Whether the request came over plain HTTP, and can therefore only get a redirect or a refusal.
 pub fn requires_tls_instead(view: &RouteView<'_>, host: &HostConfig, route: &Route) -> bool {
     host.requires_tls_for(route)
-        && is_unencrypted(view)
+        && lacks_handshake(view)
         && route.policy.redirect != HttpsRedirect::Exempt
 }
 

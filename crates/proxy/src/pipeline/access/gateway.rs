@@ -1,5 +1,5 @@
-//! The guards in a Gateway's annotations. They run before anything that a route configures, and are
-//! not affected by it.
+//! Guards that a request must pass before those of its route, and that the route cannot affect: the
+//! ones in a Gateway's annotations, and the ones of a rule that covers the request's path.
 
 use std::sync::Arc;
 
@@ -8,8 +8,8 @@ use portcullis_snapshot::access::oidc::USER_FIELDS;
 use portcullis_snapshot::routing::hosts::Route;
 
 use super::addresses::{self, AddressRequirement};
-use super::{certificate, closed};
-use crate::pipeline::context::RequestContext;
+use super::{certificate, closed, zones};
+use crate::pipeline::context::{CoveringRule, RequestContext};
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
 use crate::pipeline::route::matched::MatchedRoute;
@@ -74,9 +74,44 @@ fn check_guards(
     })))
 }
 
+/// Runs the guards of a Gateway.
+pub async fn admit(
+    guards: &MatchedRoute,
+    request: &mut ClientRequest<'_>,
+    context: &mut RequestContext<'_>,
+) -> Result<(), Box<Refusal>> {
+    authenticate(guards, request, context).await?;
+
+    // This tells the next pass through the `route` stage that these guards have admitted the
+    // request.
+    context.filtering.get_or_insert_default().gateway = Some(Arc::clone(&guards.route));
+    Ok(())
+}
+
+/// Runs the guards of a covering rule, which read the results of its own snippet.
+pub async fn admit_covered(
+    CoveringRule { route, scripted }: CoveringRule,
+    request: &mut ClientRequest<'_>,
+    context: &mut RequestContext<'_>,
+) -> Result<(), Box<Refusal>> {
+    let guards = MatchedRoute::for_guards(route);
+    let own = context.scripted.replace(scripted);
+
+    let mut outcome = Ok(());
+    if zones::any_applies(request, &guards.route, context.scripted.as_deref()) {
+        outcome = zones::admit(request, &guards.route, context).await;
+    }
+    if outcome.is_ok() {
+        outcome = authenticate(&guards, request, context).await;
+    }
+
+    context.scripted = own;
+    outcome
+}
+
 /// Authenticates the client. Its identity replaces the client's own fields of those names, so that
 /// routes can match on it.
-pub async fn admit(
+async fn authenticate(
     guards: &MatchedRoute,
     request: &mut ClientRequest<'_>,
     context: &mut RequestContext<'_>,
@@ -106,10 +141,6 @@ pub async fn admit(
             .chain(key_name_field)
             .cloned(),
     );
-
-    // This tells the next pass through the `route` stage that these guards have admitted the
-    // request.
-    filtering.gateway = Some(Arc::clone(&guards.route));
     for (name, value) in fields {
         request.add_field(&name, value);
     }

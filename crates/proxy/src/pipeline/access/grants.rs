@@ -1,6 +1,7 @@
 //! Closes the WebSockets, streams and downloads whose API key, password or client certificate no
 //! longer grants access.
 
+use std::iter::successors;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -72,7 +73,7 @@ pub fn new(
 pub async fn recheck(pipeline: Rc<Pipeline>, open: Vec<OpenGrant>) {
     for batch in open.chunks(BATCH) {
         for exchange in batch {
-            for grant in [&exchange.grant].into_iter().chain(&exchange.grant.outer) {
+            for grant in successors(Some(&exchange.grant), |grant| grant.outer.as_ref()) {
                 if !is_still_valid(&pipeline, grant).await {
                     pipeline.worker.exchanges.revoke(exchange);
                     break;

@@ -19,6 +19,8 @@ pub struct ClientAddress {
     /// `None` for an entry that is not an address. The peer may be a load balancer in an allowed
     /// network, so these must be allowed too.
     unverified: Box<[Option<IpAddr>]>,
+    /// Only a dry run sets this, to see what lies behind the address rules.
+    pub(super) is_exempt: bool,
 }
 
 impl ClientAddress {
@@ -27,6 +29,7 @@ impl ClientAddress {
         Self {
             client,
             unverified: Box::default(),
+            is_exempt: false,
         }
     }
 
@@ -98,6 +101,9 @@ impl ClientAddress {
     #[inline]
     pub fn all(&self, holds: impl Fn(IpAddr) -> bool) -> bool {
         let unknown = IpAddr::from([255; 4]);
+        if self.is_exempt {
+            return true;
+        }
         holds(self.client)
             && self
                 .unverified

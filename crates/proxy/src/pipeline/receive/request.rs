@@ -132,6 +132,11 @@ impl<'a> ClientRequest<'a> {
         self.path.get(self.head.uri())
     }
 
+    /// Makes every address rule allow the client of a dry run.
+    pub fn exempt_from_address_rules(&mut self) {
+        self.visitor.address.is_exempt = true;
+    }
+
     /// Makes routes, guards and variables see `variant` in place of the path. The backend still gets
     /// the path as it was sent.
     pub fn route_by(&mut self, variant: String) {

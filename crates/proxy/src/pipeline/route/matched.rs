@@ -45,6 +45,16 @@ impl OtherReadings {
 }
 
 impl MatchedRoute {
+    /// Wraps a route that only lends its guards to a request.
+    pub fn for_guards(route: Arc<Route>) -> Self {
+        Self {
+            route: Handle::new(route),
+            certificate: None,
+            service: None,
+            readings: None,
+        }
+    }
+
     /// Returns the body size limit, from the route or from another reading.
     #[inline]
     pub fn max_body(&self) -> Option<u64> {

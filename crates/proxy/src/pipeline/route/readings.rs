@@ -22,11 +22,12 @@ use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::hosts::guards::Guard;
 use portcullis_snapshot::routing::hosts::{HostConfig, Route};
 use portcullis_snapshot::routing::paths::canonical_path;
-use portcullis_snapshot::routing::paths::readings::{PathTransform, may_have_readings, readings};
+use portcullis_snapshot::routing::paths::readings::may_have_readings;
 use portcullis_snippets::variables::choices::Choices;
 use portcullis_telemetry::reasons::Reason;
 
 use self::combined::{Conflict, RoutedReading, combine};
+use super::covering::{self, other_readings};
 use super::matched::OtherReadings;
 use super::view::RouteView;
 use super::{guests, matching, snippets, variants};
@@ -87,6 +88,7 @@ fn check_all(
         snapshot,
         host,
         rule,
+        forwarding: Some(route),
         scripted,
     };
 
@@ -110,6 +112,11 @@ fn check_all(
     others.extend(served.guarded_variants(sent, &others));
     if sent != request.path() {
         others.push(sent.to_owned());
+    }
+
+    // A covering rule judges the path as it was sent, so it cannot run for another reading.
+    if others.iter().any(|path| served.other_covering(path).is_some()) {
+        return Err(hidden_path());
     }
 
     // Collect the routes for the other readings of the path, then for the other readings of the
@@ -178,6 +185,7 @@ pub fn check_rewritten(
         snapshot,
         host,
         rule: route,
+        forwarding: None,
         scripted: None,
     };
 
@@ -190,9 +198,15 @@ pub fn check_rewritten(
 
     // The backend is `service` in any case, so only the guards in front of that Service can be
     // bypassed.
+    let is_covered = |path: &String| {
+        served.other_covering(path).is_some_and(|rule| {
+            let reached = SimulatedRouting::Routed(host, rule.clone(), AddressRequirement::Nothing);
+            served.is_better_protected(&reached, &written)
+        })
+    };
     let is_reached = |path: &String| {
         served.belongs_to(path, service)
-            && served.is_better_protected(&served.simulate(path), &written)
+            && (served.is_better_protected(&served.simulate(path), &written) || is_covered(path))
     };
     if candidates.iter().any(is_reached) {
         return Err(ambiguous(
@@ -226,6 +240,7 @@ pub fn is_root_open(
         snapshot,
         host,
         rule: route,
+        forwarding: None,
         scripted: None,
     };
     let root = served.simulate("/");
@@ -243,11 +258,6 @@ pub fn is_root_open(
 pub fn has_guards(request: &ClientRequest<'_>, snapshot: &Snapshot) -> bool {
     let mut hosts = snapshot.hosts_for(request.visitor().connection.site, request.host());
     hosts.any(|host| host.guard_index.has_guards)
-}
-
-fn other_readings(path: &str) -> Result<Vec<String>, Box<Refusal>> {
-    readings(path, &PathTransform::ALL)
-        .map_err(|_| ambiguous("the path has '.' or '..' next to an escaped ';'"))
 }
 
 fn hidden_path() -> Box<Refusal> {
@@ -271,6 +281,8 @@ struct ServedRequest<'a> {
     snapshot: &'a Snapshot,
     host: &'a HostConfig,
     rule: &'a Route,
+    /// The route that a snippet has derived from `rule`, with the backend that it has chosen.
+    forwarding: Option<&'a Route>,
     /// The results of the request's snippets, while its own readings are checked.
     scripted: Option<&'a SnippetState>,
 }
@@ -289,6 +301,15 @@ impl<'a> ServedRequest<'a> {
     fn find(&self, path: &str) -> (Option<&'a Arc<HostConfig>>, Option<&'a Arc<Route>>) {
         let (view, route) = matching::find_path(self.request, self.snapshot, path);
         (view.rules, route)
+    }
+
+    /// Returns the rule that covers `path`, unless it also covers the request's own path.
+    fn other_covering(&self, path: &str) -> Option<&'a Arc<Route>> {
+        let route = self.forwarding.unwrap_or(self.rule);
+        let rule_for = |path| covering::rule_for(self.request, self.snapshot, self.host, route, path);
+        let rule = rule_for(path)?;
+        let is_applied = rule_for(self.request.path()).is_some_and(|own| Arc::ptr_eq(own, rule));
+        (!is_applied).then_some(rule)
     }
 
     /// Finds the routes for `paths`. Fails if a snippet or another host's guard stops one.
@@ -370,10 +391,10 @@ impl<'a> ServedRequest<'a> {
             || !self.guarded_variants(path, &others).is_empty();
 
         let mut paths = others.iter().map(String::as_str).chain([path]);
-        if paths.any(|path| self.hidden_rules(path).next().is_some()) {
+        if paths.clone().any(|path| self.hidden_rules(path).next().is_some()) {
             return Err(hidden_value());
         }
-        Ok(is_hidden)
+        Ok(is_hidden || paths.any(|path| self.other_covering(path).is_some()))
     }
 
     /// Whether the snippets that have let the request pass would stop another reading of it.

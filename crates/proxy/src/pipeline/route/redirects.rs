@@ -4,6 +4,7 @@ use http::uri::PathAndQuery;
 use http::{HeaderValue, StatusCode, Uri};
 use portcullis_base::ip::is_private;
 use portcullis_base::names::canonical_host;
+use portcullis_snapshot::routing::gateways::SiteKey;
 use portcullis_snapshot::routing::hosts::{HostConfig, Route, RouteAction};
 use portcullis_snapshot::routing::redirects::{Redirect, RedirectScope, RequestedUrl};
 use portcullis_snippets::request_text::RequestValues;
@@ -123,6 +124,21 @@ pub fn to_https(
     ))
 }
 
+/// Returns the redirect to `rule` on the HTTPS listener at `site`, or `None` without a host.
+#[cold]
+pub fn to_site(view: &RouteView<'_>, site: SiteKey, rule: &Route) -> Option<Box<Refusal>> {
+    let port = match view.snapshot.gateways.site(site)?.port {
+        443 => https_port(view, rule),
+        port => format!(":{port}"),
+    };
+    let host = view.request.origin().0?;
+    let url = format!("https://{host}{port}{}", path_and_query(view.request));
+
+    let status = Redirect::status(view.settings().http_redirect_code);
+    let response = responses::redirect(status, HeaderValue::from_bytes(url.as_bytes()).ok()?);
+    Some(Refusal::ready(response, Reason::HttpsRedirect))
+}
+
 /// Returns the response to any request on `redirect-port`.
 #[cold]
 pub fn for_redirect_port(view: &RouteView<'_>) -> Box<Refusal> {
@@ -194,8 +210,7 @@ fn https_location(view: &RouteView<'_>, rules: &HostConfig, route: &Route) -> Op
         return None;
     }
 
-    let (host, requested_port) = view.request.origin();
-    let host = host?;
+    let host = view.request.origin().0?;
 
     // The route's own redirect comes first if it can change the scheme. It also does if it can
     // change the host and this Ingress host has no certificate, because browsers would show a
@@ -213,17 +228,22 @@ fn https_location(view: &RouteView<'_>, rules: &HostConfig, route: &Route) -> Op
         target => target,
     };
 
+    let port = https_port(view, route);
+    HeaderValue::from_bytes(format!("https://{host}{port}{target}").as_bytes()).ok()
+}
+
+/// Returns the port for a URL that leads to the HTTPS port, with its colon, or else nothing.
+fn https_port(view: &RouteView<'_>, route: &Route) -> String {
     // A client that names the HTTP port reaches the gateway directly, without a load balancer that
     // maps ports.
-    let is_direct = requested_port == Some(view.settings().http_port);
+    let is_direct = view.request.origin().1 == Some(view.settings().http_port);
 
     // 443 is the default, and 0 stands for a port that the kernel picks, so neither belongs in the
     // URL.
-    let port = match view.settings().https_port {
+    match view.settings().https_port {
         port if (route.policy.port_in_redirects || is_direct) && !matches!(port, 0 | 443) => {
             format!(":{port}")
         }
         _ => String::new(),
-    };
-    HeaderValue::from_bytes(format!("https://{host}{port}{target}").as_bytes()).ok()
+    }
 }

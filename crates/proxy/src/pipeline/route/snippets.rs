@@ -193,6 +193,28 @@ pub fn run_for_route<'a>(
     walk.finish(place?)
 }
 
+/// Runs the snippet of a rule that covers a request, as if that rule had received it. Returns the
+/// route with the guards that the request must pass, and the results of the snippet.
+pub fn run_for_covering(
+    view: &RouteView<'_>,
+    host: &HostConfig,
+    rule: &Arc<Route>,
+) -> Result<(Arc<Route>, Box<SnippetState>), Box<Refusal>> {
+    let request = view.request;
+    let mut scripted = Box::new(SnippetState {
+        host: host.snippet.clone(),
+        ..SnippetState::default()
+    });
+
+    // The rule's conditions may read variables from the host's snippet, unless it is a guest.
+    if let Some(snippet) = host.snippet.as_ref().filter(|_| !host.is_guest(rule)) {
+        statements::run(request, None, snippet, snippet.script(), &mut scripted)?;
+    }
+    locations::run_route(request, rule, &mut scripted)?;
+    let route = forwarding::route_for(request, host, rule, &mut scripted)?;
+    Ok((route, scripted))
+}
+
 /// Follows `rewrite … last` from route to route, until one keeps the request or responds.
 struct RewriteWalk<'a, 'v> {
     view: &'a RouteView<'v>,

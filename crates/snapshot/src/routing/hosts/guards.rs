@@ -11,6 +11,7 @@ use portcullis_settings::Settings;
 use portcullis_snippets::Snippet;
 use portcullis_snippets::access_rules::Satisfy;
 
+use super::covering::{StarredRules, starred_prefix};
 use super::{HostConfig, Route, RouteAction, RoutePolicy};
 use crate::access::auth_filter::AuthService;
 use crate::access::authentication::AuthRule;
@@ -74,6 +75,16 @@ impl Guard<'_> {
             | Self::AnyOf(..)
             | Self::Filter(_) => true,
             Self::Rate(_) | Self::Script(_) | Self::Answer(_) | Self::Closed(_) => false,
+        }
+    }
+
+    /// Returns whether the guard can refuse a request. A redirect or a rewrite only sends it to
+    /// another path, which may lead back.
+    pub fn may_refuse(self) -> bool {
+        match self {
+            Self::Answer(RouteAction::Redirect(_)) => false,
+            Self::Script(snippet) => snippet.may_deny() || has_denying_location(snippet),
+            _ => true,
         }
     }
 
@@ -274,6 +285,9 @@ pub struct GuardIndex {
     /// Even a request with an unambiguous path can bypass a guard, through a path variant or a
     /// condition.
     pub needs_readings: bool,
+    /// A request for the path of a guarded rule may be forwarded by something less specific.
+    pub may_be_outranked: bool,
+    pub starred: Option<Box<StarredRules>>,
 }
 
 impl GuardIndex {
@@ -290,7 +304,10 @@ impl GuardIndex {
         let mut has_conditions = false;
         let mut needs_readings = snippet.is_some_and(has_denying_location);
         let mut stems = Vec::new();
+        let mut starred = Vec::new();
         let patterns: HashMap<_, _> = routes.patterns().collect();
+        let has_locations = |snippet: &Snippet| !snippet.locations.is_empty();
+        let mut has_rivals = !patterns.is_empty() || snippet.is_some_and(has_locations);
 
         for (kind, path, first) in routes.entries() {
             for route in Route::with_alternatives(first) {
@@ -307,13 +324,17 @@ impl GuardIndex {
                 }
 
                 has_guards = true;
+                has_rivals |= route.guest_server().is_some_and(|it| has_locations(it));
+                let prefix = starred_prefix(kind, path);
+                starred.extend(prefix.map(|it| (PathMatch::Prefix, it.into(), first.clone())));
+
                 let own_snippet = route.policy.snippet.as_deref();
                 needs_readings |= own_snippet.is_some_and(has_denying_location);
 
                 // `/` has no other spelling.
                 if path != "/" && route.policy.variants != VariantScope::None {
                     let pattern = patterns.get(path).filter(|_| kind == PathMatch::Pattern);
-                    stems.push(pattern.map_or(path, |pattern| pattern.stem()));
+                    stems.push(pattern.map_or(prefix.unwrap_or(path), |pattern| pattern.stem()));
                 }
             }
         }
@@ -323,6 +344,8 @@ impl GuardIndex {
             has_guards,
             has_conditions,
             needs_readings: needs_readings || spellings.is_some(),
+            may_be_outranked: has_guards && has_rivals || !starred.is_empty(),
+            starred: (!starred.is_empty()).then(|| Box::new(PathMap::new(starred))),
             spellings,
         }
     }

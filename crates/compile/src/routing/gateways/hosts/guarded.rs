@@ -1,4 +1,4 @@
-//! The guards of routes that a listener does not serve, for the check for shadowed guards.
+//! The guards of routes that a listener does not serve, for the auditor.
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use portcullis_snapshot::routing::paths::{PathMap, PathMatch};
 use portcullis_store::routes::gateway::GatewayRoute;
 
 use super::HostBuilder;
-use crate::access::shadowed_guards::guarded::{GuardedHost, SAME_RULES, warning};
+use crate::access::guarded::{GuardedHost, SAME_RULES, warning};
 use crate::routing::gateways::rules::{RuleCandidate, RuleTarget};
 use crate::routing::gateways::{GatewayState, state};
 
@@ -90,7 +90,7 @@ impl HostBuilder<'_, '_> {
             if let Some(guard) = route.guard_missing_from(winner) {
                 self.found.push(warning(
                     (candidate.route.owner.object(), "spec.parentRefs".to_owned()),
-                    guard,
+                    guard.name(),
                     format_args!("host {}", target.host),
                     format_args!("the older {} {}", winner.kind, winner.owner),
                     SAME_RULES,
@@ -101,12 +101,12 @@ impl HostBuilder<'_, '_> {
 }
 
 impl GatewayState {
-    pub(crate) fn guarded(&self, host: &HostPattern) -> &[GuardedHost] {
+    pub fn guarded(&self, host: &HostPattern) -> &[GuardedHost] {
         self.hosts.get(host).map_or(&[], |host| &host.guarded)
     }
 
     /// Returns the ports of the listeners that routes for `host` are attached to.
-    pub(crate) fn attached_sites(&self, host: &HostPattern) -> BTreeSet<SiteKey> {
+    pub fn attached_sites(&self, host: &HostPattern) -> BTreeSet<SiteKey> {
         let Some(host) = self.hosts.get(host) else {
             return BTreeSet::new();
         };
@@ -118,7 +118,7 @@ impl GatewayState {
     }
 
     /// Returns the index of the rule that `route` was compiled from.
-    pub(crate) fn rule_index(&self, route: &Route) -> Option<usize> {
+    pub fn rule_index(&self, route: &Route) -> Option<usize> {
         let mut all = self.hosts.get(&route.host)?.stats.iter();
         all.find(|(_, stats)| Arc::ptr_eq(stats, &route.stats))
             .map(|(key, _)| key.rule)

@@ -149,6 +149,11 @@ fn enter_locations(
             policy.sources = guards.sources;
         }
         policy.satisfy = guards.satisfy;
+
+        // nginx redirects no such location to HTTPS, but credentials must not travel in clear text.
+        if !policy.authentication.is_empty() {
+            policy.redirect = guards.redirect;
+        }
     }
 
     let options = proxy_options(route, scripted, parent);

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use imbl::OrdSet;
 use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason, Severity};
 use portcullis_base::names::HostPattern;
+use portcullis_compile::mesh::policies::CompiledPolicies;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey};
 use portcullis_snapshot::mesh::edge::BackendLink;
@@ -17,36 +18,27 @@ use portcullis_snapshot::routing::hosts::{HostConfig, Route, RouteAction};
 use portcullis_store::Store;
 use portcullis_store::objects::{Kind, ObjectName};
 
-use super::affected_backends::{AffectedBackends, addresses};
-use super::policies::CompiledPolicies;
-use crate::phase::PhaseInput;
+use super::{MeshChanges, addresses};
 
 const MAX_NAMED_HOSTS: usize = 20;
 
 #[derive(Clone, Default)]
-pub(crate) struct ClosedBackends {
+pub struct ClosedBackends {
     /// The backends with an endpoint whose mode comes from that PeerAuthentication, each with the
     /// links on which a browser has no identity there.
     closed: OrdSet<(Arc<ClusterKey>, BackendLink)>,
-    is_outdated: bool,
 }
 
 impl ClosedBackends {
-    /// Makes the next update check all backends.
-    pub fn invalidate(&mut self) {
-        self.is_outdated = true;
-    }
-
     /// Rechecks which backends a mesh-wide STRICT PeerAuthentication closes to public clients, and
     /// returns the diagnostics if they may have changed.
     pub fn update(
         &mut self,
-        input: PhaseInput<'_>,
+        changes: &MeshChanges,
+        store: &Store,
         policies: &CompiledPolicies,
         snapshot: &Snapshot,
     ) -> Option<Vec<Diagnostic>> {
-        let PhaseInput { store, changes, .. } = input;
-
         // With the root namespace and no labels, `base` is the mesh-wide PeerAuthentication.
         // Nothing is blocked unless its mode is STRICT.
         let transport =
@@ -59,24 +51,9 @@ impl ClosedBackends {
             }
         };
 
-        // The earlier results are outdated if the gateway has gained or lost its edge identity,
-        // which affects every backend.
-        let AffectedBackends { all, keys } = if self.is_outdated {
-            AffectedBackends::all(input, snapshot)
-        } else {
-            AffectedBackends::find(input, snapshot)
-        };
-        if all {
-            *self = Self::default();
-        }
-
         // The diagnostic names hosts, so it also changes when the routes to blocked backends do.
-        let has_new_routes = changes.gateways
-            || !changes.listener_sets.is_empty()
-            || !changes.gateway_objects.is_empty()
-            || !changes.hosts.is_empty();
-        let mut changed = all || (!self.closed.is_empty() && has_new_routes);
-        for key in keys {
+        let mut changed = changes.affects_all || (!self.closed.is_empty() && changes.has_new_routes);
+        for key in changes.backends(snapshot) {
             let addresses = match snapshot.clusters.get(&key) {
                 // A backend that is no longer in the snapshot has no addresses, which removes its
                 // entries below.

@@ -7,21 +7,20 @@ use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason, Severity};
 use portcullis_base::names::kind::Kind;
-use portcullis_base::work;
 use portcullis_snapshot::routing::gateways::{Listener, SiteKey};
 use portcullis_snapshot::routing::hosts::guards::Guard;
 use portcullis_snapshot::routing::hosts::{HostConfig, Route};
 use portcullis_store::routes::gateway::GatewayRoute;
 
-use super::examples::{self, ProbeExample};
-use super::winner::{Via, Winner};
-use super::{ShadowCheck, matches, object};
+use super::{BypassSearch, examples_of};
+use crate::examples::rules;
+use crate::probe::{Port, object_of};
 
-impl ShadowCheck<'_> {
+impl BypassSearch<'_> {
     /// Reports the TLS options and host-wide guards that are lost when requests fall through to a
     /// wider hostname. `site` is a local port.
     pub(super) fn check_fall_through(&mut self, site: SiteKey) {
-        let snapshot = self.snapshot;
+        let snapshot = &self.prober.snapshot;
         let name = Some(self.name);
 
         // Only a Gateway's listener passes unmatched requests on to a wider hostname.
@@ -77,8 +76,8 @@ impl ShadowCheck<'_> {
 
         let name = Some(self.name);
         let deciding = listener.for_handshake(name)?;
-        let used = self.snapshot.https_policy(Some(listener), Some(deciding));
-        let needed = self.snapshot.https_policy(Some(listener), Some(host));
+        let used = self.prober.snapshot.https_policy(Some(listener), Some(deciding));
+        let needed = self.prober.snapshot.https_policy(Some(listener), Some(host));
 
         // The cases go from worst to least harmful: the wrong client certificate, suites that the
         // route refuses, and fewer suites than it asked for. The last only counts if the host sets
@@ -107,21 +106,21 @@ impl ShadowCheck<'_> {
 
         // The conflict only matters if some request for this name actually reaches `host`.
         let route = examples_of(host).find_map(|example| {
-            let found = listener.find(name, &example.path, &example.request)?;
+            let found = listener.find(name, &example.path, &example.request(self.name)?.into())?;
             if Arc::ptr_eq(found.host, host) {
                 found.route
             } else {
                 None
             }
         })?;
-        let (_, other) = matches(deciding).next()?;
+        let (_, other) = rules(deciding).next()?;
         let message = format!(
             "A client of {} {consequence}: the TLS handshake for that name has the options of {}. \
              Give both routes the same {annotation}, or hostnames that do not overlap.",
             self.requests(route),
-            object(other)
+            object_of(other)
         );
-        Some(warning(object(route), reason, message))
+        Some(warning(object_of(route), reason, message))
     }
 
     /// Returns a warning if `wider` forwards requests for the name without one of the host-wide
@@ -131,7 +130,7 @@ impl ShadowCheck<'_> {
         site: SiteKey,
         host: &HostConfig,
         guard: Guard<'_>,
-        wider: &HostConfig,
+        wider: &Arc<HostConfig>,
     ) -> Option<Diagnostic> {
         if wider.guards().any(|other| other == guard) {
             return None;
@@ -146,25 +145,23 @@ impl ShadowCheck<'_> {
                 .route(&(route.kind, route.owner.clone()));
             source.is_some_and(|source| configures_guard(source, guard))
         };
-        let (_, author) = matches(host).find(|(_, route)| is_author(route))?;
+        let (_, author) = rules(host).find(|(_, route)| is_author(route))?;
 
         // The guard is only lost if a request for this name really reaches `wider`. A relayed
         // connection reaches no HTTP host.
-        let winner = examples_of(wider)
-            .filter_map(|example| Winner::of(self.snapshot, site, self.name, &example))
-            .find(|winner| match winner.via {
-                Via::Route(other) | Via::Location(other, _) => std::ptr::eq(other, wider),
-                Via::Passthrough => false,
-            })?;
+        let is_wider = |host: &Arc<HostConfig>| Arc::ptr_eq(host, wider);
+        let visit = examples_of(wider)
+            .filter_map(|example| self.prober.visit(Port::Tcp(site), self.name, &example))
+            .find(|visit| visit.is_forwarded() && visit.host.as_ref().is_some_and(is_wider))?;
         let message = format!(
             "The {} for host {} does not cover {}, which has a wider hostname and also serves \
              this one. Add the same access rules there, or add a rule for the prefix / here.",
             guard.name(),
             self.pattern,
-            self.rule(winner.route)
+            self.rule(visit.route()?)
         );
         Some(
-            warning(object(author), Reason::GuardOutranked, message).with_effect(Effect::Unguarded),
+            warning(object_of(author), Reason::GuardOutranked, message).with_effect(Effect::Unguarded),
         )
     }
 }
@@ -174,7 +171,7 @@ impl ShadowCheck<'_> {
 fn can_fall_through(host: &HostConfig) -> bool {
     let ownership = host.ownership.as_ref();
     !ownership.is_some_and(|ownership| ownership.has_all_paths)
-        || matches(host).any(|(_, route)| route.kind == Kind::GrpcRoute)
+        || rules(host).any(|(_, route)| route.kind == Kind::GrpcRoute)
 }
 
 /// Returns whether the route's annotations configure this kind of host-wide guard.
@@ -185,12 +182,6 @@ fn configures_guard(route: &GatewayRoute, guard: Guard<'_>) -> bool {
     let annotated = route.annotated.as_ref();
     let snippet = annotated.and_then(|set| set.host_effects.snippet.as_ref());
     snippet.is_some_and(|snippet| !snippet.is_passive())
-}
-
-fn examples_of(host: &HostConfig) -> impl Iterator<Item = ProbeExample> {
-    matches(host)
-        .take_while(|_| !work::is_exhausted())
-        .flat_map(move |(kind, route)| examples::for_route(host, kind, route))
 }
 
 fn warning(route: ObjectRef, reason: Reason, message: String) -> Diagnostic {

@@ -8,25 +8,25 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason};
+use portcullis_compile::mesh::policies::CompiledPolicies;
+use portcullis_compile::tcp_service_port;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey};
 use portcullis_store::Store;
 use portcullis_store::objects::{Kind, ServicePortRef};
 
-use super::affected_backends::{AffectedBackends, addresses};
-use super::policies::CompiledPolicies;
-use crate::backends::clusters::tcp_service_port;
-use crate::phase::PhaseInput;
+use super::{MeshChanges, addresses};
 
 /// The warnings, keyed by the backend whose port is named.
 #[derive(Clone, Default)]
-pub(crate) struct MistakenPorts(OrdMap<Arc<ClusterKey>, Vec<Diagnostic>>);
+pub struct MistakenPorts(OrdMap<Arc<ClusterKey>, Vec<Diagnostic>>);
 
 impl MistakenPorts {
     /// Rechecks the affected backends, and returns the diagnostics if they may have changed.
     pub fn update(
         &mut self,
-        input: PhaseInput<'_>,
+        changes: &MeshChanges,
+        store: &Store,
         policies: &CompiledPolicies,
         snapshot: &Snapshot,
     ) -> Option<Vec<Diagnostic>> {
@@ -37,22 +37,15 @@ impl MistakenPorts {
             return Some(Vec::new());
         }
 
-        let AffectedBackends { all, keys } = AffectedBackends::find(input, snapshot);
-
-        // `all` means that every earlier result is outdated, and that `keys` lists all backends.
-        if all {
-            *self = Self::default();
-        }
-
-        let mut changed = all;
-        for key in keys {
+        let mut changed = changes.affects_all;
+        for key in changes.backends(snapshot) {
             changed |= self.0.remove(&key).is_some();
 
             // The backend is no longer in use, and its warnings were removed above.
             let Some(cluster) = snapshot.clusters.get(&key) else {
                 continue;
             };
-            let found = diagnose(input.store, policies, cluster);
+            let found = diagnose(store, policies, cluster);
             if !found.is_empty() {
                 self.0.insert(key, found);
                 changed = true;

@@ -1,15 +1,10 @@
 //! Reports subrequests to this gateway's own hosts that do not go where their author expects.
-//!
-//! The result for a host depends on the hosts that its URLs name, so an index maps those back to
-//! it.
 
 use std::collections::BTreeSet;
 use std::mem::discriminant;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use http::{Method, Uri};
-use imbl::{OrdMap, OrdSet};
 use portcullis_base::diagnostics::{
     Diagnostic, Effect, Finding, ObjectRef, Reason, Severity, Short,
 };
@@ -17,7 +12,7 @@ use portcullis_base::fields::Fields;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::{HostName, HostPattern};
 use portcullis_base::work::{self, Allowance};
-use portcullis_settings::Settings;
+use portcullis_compile::routing::gateways::GatewayState;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::backends::clusters::ClusterKey;
 use portcullis_snapshot::routing::conditions::RoutingHead;
@@ -33,102 +28,34 @@ use portcullis_snapshot::routing::subrequests::{
 use portcullis_store::routes::RouteSet;
 use portcullis_store::{Store, annotations};
 
-use super::gateways::GatewayState;
-use crate::phase::PhaseOutput;
-use crate::report::ReportSubject;
-
 /// Longer URLs, in bytes, are not checked, because the check runs for each route.
 const MAX_CHECKED_URL: usize = 1024;
 
-/// Records which hosts send subrequests to which names.
-#[derive(Clone, Default)]
-pub(crate) struct SubrequestIndex {
-    /// For each host, the hostnames in its routes' subrequest URLs.
-    targets: OrdMap<HostPattern, Arc<[HostName]>>,
-    /// The reverse of `targets`.
-    senders: OrdMap<HostName, OrdSet<HostPattern>>,
-}
-
-impl SubrequestIndex {
-    /// Returns the hosts whose subrequests a change to `host` can affect.
-    fn affected_by<'a>(&'a self, host: &'a HostPattern) -> Vec<&'a HostPattern> {
-        let senders: Vec<_> = match host {
-            HostPattern::Exact(name) => self.senders.get(name).into_iter().collect(),
-            _ => self.senders.values().collect(),
-        };
-        senders.into_iter().flatten().chain([host]).collect()
+/// Checks the subrequests (`auth-url` and mirrors) of a host, and adds the names in their URLs to
+/// `targets`.
+pub fn check(
+    store: &Store,
+    gateways: &GatewayState,
+    snapshot: &Snapshot,
+    pattern: &HostPattern,
+    targets: &mut BTreeSet<String>,
+) -> Vec<Diagnostic> {
+    let mut check = SubrequestCheck {
+        store,
+        snapshot,
+        targets,
+        found: BTreeSet::new(),
+        work_left: MAX_WORK,
+    };
+    if let Some(host) = snapshot.ingresses.hosts.get(pattern) {
+        check.check_host(SiteKey::Https, host);
     }
 
-    fn set(&mut self, host: &HostPattern, targets: BTreeSet<HostName>) {
-        for target in self.targets.remove(host).as_deref().unwrap_or_default() {
-            if let Some(senders) = self.senders.get_mut(target)
-                && senders.remove(host).is_some()
-                && senders.is_empty()
-            {
-                self.senders.remove(target);
-            }
-        }
-
-        for target in &targets {
-            self.senders
-                .entry(target.clone())
-                .or_default()
-                .insert(host.clone());
-        }
-        if !targets.is_empty() {
-            self.targets
-                .insert(host.clone(), targets.into_iter().collect());
-        }
+    // The same host can have both Ingress rules and Gateway routes.
+    if gateways.has_host(pattern) {
+        check.check_listeners(pattern);
     }
-
-    /// Checks the subrequests (`auth-url` and mirrors) from and to the `changed` hosts.
-    pub fn check<'a>(
-        &mut self,
-        store: &Store,
-        gateways: &GatewayState,
-        changed: impl Iterator<Item = &'a HostPattern>,
-        out: &mut PhaseOutput<'_>,
-    ) {
-        let affected: BTreeSet<_> = changed
-            .flat_map(|host| self.affected_by(host))
-            .cloned()
-            .collect();
-
-        let snapshot = &*out.snapshot;
-        for pattern in affected {
-            let mut check = SubrequestCheck {
-                store,
-                snapshot,
-                targets: BTreeSet::new(),
-                found: Vec::new(),
-                work_left: MAX_WORK,
-            };
-            if let Some(host) = snapshot.ingresses.hosts.get(&pattern) {
-                check.check_host(SiteKey::Https, host);
-            }
-
-            // The same host can have both Ingress rules and Gateway routes.
-            if gateways.has_host(&pattern) {
-                check.check_listeners(&pattern);
-            }
-
-            // A host can be on several listeners, each of which produces the same diagnostics.
-            check.found.sort();
-            check.found.dedup();
-            self.set(&pattern, check.targets);
-            out.report
-                .set(ReportSubject::Subrequests(pattern), check.found);
-        }
-    }
-}
-
-/// Returns a name that `pattern` matches, and that no other pattern is likely to match.
-pub(crate) fn example_name(pattern: &HostPattern) -> String {
-    match pattern {
-        HostPattern::Exact(name) => name.as_str().to_owned(),
-        HostPattern::Wildcard(parent) => format!("any-host.{}", parent.as_str()),
-        HostPattern::Any => "any-host.invalid".to_owned(),
-    }
+    check.found.into_iter().collect()
 }
 
 /// A hypothetical GET request, and the route that serves it.
@@ -143,8 +70,9 @@ struct ExampleRequest {
 struct SubrequestCheck<'a> {
     store: &'a Store,
     snapshot: &'a Snapshot,
-    targets: BTreeSet<HostName>,
-    found: Vec<Diagnostic>,
+    targets: &'a mut BTreeSet<String>,
+    /// A host can be on several listeners, each of which produces the same diagnostics.
+    found: BTreeSet<Diagnostic>,
     work_left: u64,
 }
 
@@ -153,7 +81,7 @@ const MAX_WORK: u64 = 8 * work::LIMIT;
 
 impl SubrequestCheck<'_> {
     fn check_listeners(&mut self, pattern: &HostPattern) {
-        let name = example_name(pattern);
+        let name = pattern.example_name();
         for site in self.snapshot.gateways.0.keys() {
             let Some(listener) = self.snapshot.gateway_listener(*site, Some(&name)) else {
                 continue;
@@ -177,9 +105,14 @@ impl SubrequestCheck<'_> {
                 continue;
             }
 
+            // Most routes send no subrequest.
+            if route.policy.authentication.service().is_none() && route.policy.mirror.is_none() {
+                continue;
+            }
+
             let request = ExampleRequest {
                 site,
-                host: example_name(&route.host),
+                host: route.host.example_name(),
                 path: route.path.to_string(),
                 route: route.clone(),
             };
@@ -249,7 +182,7 @@ impl SubrequestCheck<'_> {
                     }
                 }
             }
-            self.found.push(finding.located(object, field));
+            self.found.insert(finding.located(object, field));
         }
     }
 
@@ -287,7 +220,7 @@ impl SubrequestCheck<'_> {
         let url = &example_url(purpose, &request.host, &request.route.path)
             .or_else(|| example_url(purpose, &request.host, "/"))?;
         let target = HostName::new(url.host()?).ok()?;
-        self.targets.insert(target.clone());
+        self.targets.insert(target.as_str().to_owned());
 
         let head = RoutingHead {
             method,
@@ -558,23 +491,4 @@ fn report_self_authentication(
 
 fn has_fixed_success(route: &Route) -> bool {
     matches!(&route.action, RouteAction::Respond(response) if response.status.is_success())
-}
-
-/// Returns the addresses from `publish-status-address` and `publish-service`.
-pub(crate) fn published_addresses(store: &Store, settings: &Settings) -> Arc<[IpAddr]> {
-    let stated = settings
-        .publish_status_address
-        .iter()
-        .flat_map(|list| list.split(','));
-    let service = settings
-        .publish_service
-        .as_ref()
-        .and_then(|name| store.service(name));
-    let service_addresses = service
-        .into_iter()
-        .flat_map(|service| service.addresses.iter().chain(&service.external));
-    stated
-        .filter_map(|text| text.trim().parse().ok())
-        .chain(service_addresses.copied())
-        .collect()
 }
