@@ -290,19 +290,6 @@ impl GatewayCompiler<'_> {
         if found.is_empty() && (!is_cluster || self.misspells_parent(store, route)) {
             found.extend(self.report_missing_parent(store, object, route));
         }
-
-        // A parent that exists belongs to another controller.
-        let objects = store.gateways();
-        let has_parent = route
-            .parents
-            .iter()
-            .filter_map(|parent| route.parent_key(parent))
-            .any(|(_, name)| {
-                objects.gateway(&name).is_some() || objects.listener_set(&name).is_some()
-            });
-        if !has_parent {
-            found.extend(store.removed_guard(&route.key()));
-        }
         found
     }
 
