@@ -3,7 +3,9 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
+use http::HeaderName;
 use portcullis_snippets::definitions::SnippetDefinitions;
+use portcullis_snippets::identity::filled_fields;
 use portcullis_snippets::request_text::variable_names;
 use portcullis_snippets::{BlockContext, Snippet, SnippetOrigin};
 use serde_json::Value as Json;
@@ -27,6 +29,8 @@ pub struct SettingSnippet<const FOR_SERVERS: bool> {
     inherited: String,
     /// Named locations that its `error_page` refers to, and that only an Ingress can provide.
     foreign_pages: Vec<String>,
+    /// The request headers that the snippet fills from a variable that may name a user.
+    pub filled_fields: Vec<HeaderName>,
 }
 
 impl<const FOR_SERVERS: bool> SettingSnippet<FOR_SERVERS> {
@@ -98,6 +102,7 @@ impl<const FOR_SERVERS: bool> SettingSnippet<FOR_SERVERS> {
             .map(str::to_owned)
             .collect();
         Ok(Self {
+            filled_fields: filled_fields(&written, &snippet.variables),
             written,
             parsed: Some(snippet.into()),
             defined,

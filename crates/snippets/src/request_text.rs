@@ -281,12 +281,11 @@ impl RequestText {
             .any(|piece| matches!(piece, TemplatePart::Variable(NginxVariable::Response(_))))
     }
 
-    /// Returns the names of the variables that are not built in.
-    pub(super) fn own_variables(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().filter_map(|piece| match piece {
-            TemplatePart::Variable(NginxVariable::Own(name)) => Some(&**name),
-            _ => None,
-        })
+    /// Returns whether the text has a variable that is not built in.
+    pub fn has_own_variables(&self) -> bool {
+        self.0
+            .iter()
+            .any(|piece| matches!(piece, TemplatePart::Variable(NginxVariable::Own(_))))
     }
 
     pub fn has_groups(&self) -> bool {

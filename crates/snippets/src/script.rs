@@ -43,6 +43,16 @@ impl ScriptStatement {
         }
     }
 
+    /// Returns whether the statement can answer a request. A redirect to a login page is a guard too.
+    pub(super) fn may_respond(&self) -> bool {
+        match self {
+            Self::Return(_) => true,
+            Self::Rewrite(rewrite) => matches!(rewrite.then, RewriteFlag::Redirect(_)),
+            Self::If(_, branch) => branch.statements.iter().any(Self::may_respond),
+            _ => false,
+        }
+    }
+
     pub(super) fn visit_patterns<'a>(&'a self, visit: &mut impl FnMut(&'a BoundedRegex)) {
         match self {
             Self::If(condition, branch) => {

@@ -96,6 +96,25 @@ pub fn words(text: &str) -> Option<Vec<String>> {
     Some(words)
 }
 
+/// Returns the words of each directive at any depth, even if the text is malformed.
+pub(super) fn lenient_directives(text: &str) -> Vec<Vec<String>> {
+    let split = |text: &str| {
+        let mut letters = text.chars().peekable();
+        let mut all = vec![Vec::new()];
+        while let Some(token) = next_token(&mut letters)? {
+            match token {
+                SyntaxToken::Word(word) => all.last_mut()?.push(word),
+                SyntaxToken::End | SyntaxToken::Open | SyntaxToken::Close => all.push(Vec::new()),
+            }
+        }
+        Some(all)
+    };
+
+    // Only a stray quote or a final backslash stops the tokenizer.
+    let without_quotes = || split(&text.replace(['"', '\'', '\\'], " "));
+    split(text).or_else(without_quotes).unwrap_or_default()
+}
+
 /// Returns the next token, `Some(None)` at the end of the text, or `None` on a syntax error.
 #[expect(clippy::option_option, reason = "an error without details")]
 fn next_token(letters: &mut Peekable<Chars<'_>>) -> Option<Option<SyntaxToken>> {

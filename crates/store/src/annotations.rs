@@ -23,6 +23,7 @@ mod external_auth;
 mod fixed_response;
 mod foreign;
 mod health_check;
+pub(crate) mod identity;
 mod limits;
 mod mirror;
 pub mod misplaced;

@@ -12,7 +12,7 @@ use portcullis_base::names::{HostPattern, shared_name};
 use smallvec::SmallVec;
 
 use super::objects::{self, Ingress, IngressPath, IngressRule, Kind, PathType};
-use crate::annotations::{self, AnnotationOptions, author_limits, misplaced};
+use crate::annotations::{self, AnnotationOptions, author_limits, identity, misplaced};
 use crate::guard_annotations;
 use crate::routes::effects::{Effects, HostEffects};
 use crate::routes::references::{Reference, ReferenceUse};
@@ -88,6 +88,8 @@ pub(crate) fn translate_with(
     }
 
     let (role, mut effects, host_effects) = read.stated.finish(&written.keys().collect::<Vec<_>>());
+    effects.sources.extends_default = metadata.name.site().is_some();
+    effects.identity = identity::read(&metadata.annotations, &options.prefix, shared);
 
     // If the `default-backend` Service is also an ordinary backend, it may respond to an error page
     // request with protected content. The proxy then checks the route's guards first.

@@ -518,7 +518,7 @@ fn a_guest_and_hsts_leave_the_neighbours_alone() {
 }
 
 /// Returns the `ChangedByUpgrade` messages that `check` prints for `folder`.
-fn listed(folder: &Path, arguments: &[&str]) -> Vec<String> {
+pub(super) fn listed(folder: &Path, arguments: &[&str]) -> Vec<String> {
     let mut command = portcullis();
     command.args(["check", "--output=json"]).args(arguments);
     let output = command.arg(folder).output().unwrap();

@@ -58,6 +58,8 @@ pub(super) fn changes(examined: &OfflineGateway, diagnostics: &[Diagnostic]) -> 
             if let Some(set) = annotations(&examined.store, route) {
                 messages.extend(of_annotations(examined, host, route, set));
                 messages.extend(of_logins(set, &route.policy));
+                messages.extend(since_0_7::of_identity_headers(route, set));
+                messages.extend(since_0_7::of_site(examined, host, route, set));
             }
             if let Some((set, policy)) = gateway_guards(&examined.store, route) {
                 messages.extend(of_logins(set, policy));
@@ -147,12 +149,6 @@ fn of_annotations(
     set: &RouteSet,
 ) -> Vec<&'static str> {
     let mut found = Vec::new();
-    if !set.effects.snippet_identity.is_empty() {
-        found.push(
-            "clients can no longer send the headers that a snippet fills with auth_request_set to \
-             any path of the host. If a path or the auth service needs one, use another name there",
-        );
-    }
     if let Some(tls) = &set.effects.backend.tls
         && tls.verify.is_none()
         && verifies_backend(tls, &examined.store)

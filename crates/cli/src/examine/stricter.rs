@@ -71,6 +71,16 @@ pub(crate) fn reserves_identity_headers(route: &Route) -> bool {
         || filters.iter().any(|auth| reserves(&auth.filter))
 }
 
+/// Returns whether the route authenticates, and its snippets fill headers that clients then cannot
+/// send.
+pub(crate) fn reserves_filled_headers(effects: &Effects, policy: &RoutePolicy) -> bool {
+    let authenticates = effects.identity.authenticates
+        || !policy.authentication.is_empty()
+        || policy.auth_filters.is_some()
+        || policy.gateway_guards().is_some();
+    authenticates && !effects.identity.filled.is_empty()
+}
+
 /// Returns whether the server of `auth-url` needs a certificate from a public CA.
 pub(crate) fn verifies_auth_url(effects: &Effects, policy: &RoutePolicy) -> bool {
     let stated = effects.login.as_ref();

@@ -64,10 +64,10 @@ pub(super) const INGRESS_DIFFERENCES: &[KnownDifference] = &[
     },
     KnownDifference {
         reason: "IdentityHeadersOfHost",
-        subject: "auth-response-headers or auth_request_set",
+        subject: "auth-response-headers or a header from a variable",
         message: "These header fields are removed from the requests for all paths of the host. \
-                  ingress-nginx lets clients send them to the auth service, to snippets, and to a \
-                  path without auth-url.",
+                  ingress-nginx lets clients send them to snippets, and to a path without \
+                  authentication.",
         request: access::identity_headers_of_host,
     },
     KnownDifference {

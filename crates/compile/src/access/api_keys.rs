@@ -6,7 +6,7 @@ use http::HeaderName;
 use portcullis_base::diagnostics::Reason;
 use portcullis_snapshot::access::api_keys::{ApiKeyAuth, MAX_LENGTH, MIN_LENGTH};
 use portcullis_store::Store;
-use portcullis_store::routes::effects::StatedApiKey;
+use portcullis_store::routes::effects::{API_KEY_NAME, StatedApiKey};
 
 use crate::problem::{AnnotationProblem, required_secret};
 
@@ -70,6 +70,6 @@ pub(crate) fn fields(stated: &StatedApiKey) -> (HeaderName, HeaderName) {
     let for_name = stated.name_field.clone();
     (
         for_key.unwrap_or(HeaderName::from_static("x-api-key")),
-        for_name.unwrap_or(HeaderName::from_static("x-api-key-name")),
+        for_name.unwrap_or(API_KEY_NAME),
     )
 }

@@ -8,7 +8,7 @@ use http::HeaderName;
 use http::header::{AUTHORIZATION, COOKIE};
 use portcullis_base::names::HostPattern;
 use portcullis_settings::Settings;
-use portcullis_snapshot::access::oidc::USER_FIELDS;
+use portcullis_snapshot::access::auth_filter::is_control_field;
 use portcullis_snapshot::access::reserved_fields::{FieldNames, Reservation};
 use portcullis_snapshot::routing::host_tree::HostTree;
 use portcullis_store::routes::RouteOwner;
@@ -17,77 +17,81 @@ use portcullis_store::routes::gateway::GatewayRule;
 
 use super::api_keys;
 
+/// An Ingress or a route on a host.
+pub(crate) struct ReservingObject<'a> {
+    pub owner: &'a RouteOwner,
+    pub effects: &'a Effects,
+    pub rules: &'a [GatewayRule],
+    /// Whether its Gateway or its listener authenticates clients.
+    pub is_authenticated_by_parent: bool,
+}
+
 /// Returns a host's reservations, one for each namespace with such annotations. `identity` headers
 /// tell the backend who the client is, so a client's own copies are removed on arrival.
 /// `credentials` headers carry its token or key.
 pub(crate) fn collect<'a>(
-    objects: impl Iterator<Item = (&'a RouteOwner, &'a Effects, &'a [GatewayRule])>,
+    objects: impl Iterator<Item = ReservingObject<'a>>,
     settings: &Settings,
 ) -> Vec<Reservation> {
-    let global = settings
-        .global_auth_url
-        .as_ref()
-        .and(settings.global_auth_response_headers.as_ref());
-    let global = global.iter().flat_map(|names| names.split(','));
-    let global: Vec<HeaderName> = global.filter_map(|name| name.trim().parse().ok()).collect();
+    let global = settings.global_auth_response_headers.iter();
+    let global = global.flat_map(|names| names.split([',', ' ', '\t', '\r', '\n']));
+    let global: Vec<HeaderName> = global.filter_map(|name| name.parse().ok()).collect();
 
     let mut by_namespace = BTreeMap::<_, (Vec<HeaderName>, Vec<HeaderName>)>::new();
-    for (owner, effects, rules) in objects {
-        // An invalid `oidc-*` annotation leaves no login in `effects.oidc`, but makes the route
-        // fail closed (`refusal`). Such a login still reserves its headers.
-        let has_login = effects.oidc.is_some()
-            || effects
-                .refusal
-                .is_some_and(|cause| cause.name().starts_with("oidc-"));
-        let mut from_service = match &effects.login {
-            Some(login) => login.response_fields.to_vec(),
-            None if effects.global_login == Some(false) => Vec::new(),
-            None => global.clone(),
-        };
-        from_service.extend_from_slice(&effects.snippet_identity);
-
-        // A field that a filter also sends to its Service carries the client's credentials.
-        for auth in rules.iter().flat_map(|rule| &rule.filters.auth) {
-            let names = auth.filter.response_fields().iter().cloned();
-            from_service.extend(names.filter(|name| !auth.filter.request_fields.contains(name)));
-        }
-        if !has_login
-            && effects.token.is_none()
-            && effects.api_key.is_none()
-            && from_service.is_empty()
-        {
+    for object in objects {
+        let effects = object.effects;
+        let filters = object.rules.iter().flat_map(|rule| &rule.filters.auth);
+        let has_global_auth = settings.global_auth_url.is_some()
+            && effects.login.is_none()
+            && effects.global_login != Some(false);
+        let authenticates = effects.identity.authenticates
+            || has_global_auth
+            || object.is_authenticated_by_parent
+            || filters.clone().next().is_some();
+        if !authenticates {
             continue;
         }
 
-        let (identity, credentials) = by_namespace.entry(&owner.name.namespace).or_default();
-        identity.extend(from_service);
-        if has_login {
-            identity.extend(USER_FIELDS.iter().cloned());
+        let namespace = &object.owner.name.namespace;
+        let (identity, credentials) = by_namespace.entry(namespace).or_default();
+        identity.extend_from_slice(&effects.identity.listed);
+        identity.extend_from_slice(&effects.identity.filled);
+        identity.extend_from_slice(&settings.server_snippet.filled_fields);
+        identity.extend_from_slice(&settings.location_snippet.filled_fields);
+        if has_global_auth {
+            identity.extend_from_slice(&global);
         }
-        if let Some(oidc) = &effects.oidc {
-            identity.extend(oidc.options.token_field.clone());
-        }
-        if let Some(token) = &effects.token {
-            identity.extend(token.fields.iter().map(|(name, _)| name.clone()));
 
-            // A token that is not in a header of its own is in a cookie.
+        // A field that a filter also sends to its Service carries the client's credentials.
+        for auth in filters {
+            let names = auth.filter.response_fields().iter().cloned();
+            identity.extend(names.filter(|name| !auth.filter.request_fields.contains(name)));
+        }
+
+        // A token that is not in a header of its own is in a cookie.
+        if let Some(token) = &effects.token {
             credentials.push(token.source.field().cloned().unwrap_or(COOKIE));
         }
-        if let Some((key, name)) = effects.api_key.as_deref().map(api_keys::fields) {
-            identity.push(name);
+        if let Some((key, _)) = effects.api_key.as_deref().map(api_keys::fields) {
             credentials.push(key);
         }
     }
+
+    // A host without reservations costs its requests nothing.
+    by_namespace
+        .retain(|_, (identity, credentials)| !identity.is_empty() || !credentials.is_empty());
 
     let reservations = by_namespace
         .into_iter()
         .map(|(namespace, (identity, credentials))| {
             let credentials: FieldNames = credentials.iter().collect();
-            // These headers carry the client's credentials, so they must not be removed on arrival,
-            // before access rules have read them. A route that names one as an identity header
-            // replaces it afterward.
+            // Routing and the access rules read these headers, so they must not be removed on
+            // arrival. A route that names one as an identity header replaces it afterward.
             let is_read = |name: &HeaderName| {
-                name == AUTHORIZATION || name == COOKIE || credentials.contains(name)
+                name == AUTHORIZATION
+                    || name == COOKIE
+                    || credentials.contains(name)
+                    || is_control_field(name)
             };
             let identity = identity.iter().filter(|name| !is_read(name)).collect();
             Reservation {

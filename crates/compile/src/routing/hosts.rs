@@ -45,7 +45,7 @@ use super::host_ingresses::HostIngresses;
 use super::host_wide::HostWide;
 use super::ownership::{GuestOutcome, OwnedHost};
 use crate::access::fail_closed::FailClosedIndex;
-use crate::access::reserved_fields;
+use crate::access::reserved_fields::{self, ReservingObject};
 use crate::derived::PointerKey;
 use crate::phase::PhaseInput;
 use crate::tls::client_auth::ClientAuths;
@@ -198,10 +198,12 @@ impl<'a> IngressHostCompiler<'a> {
         // Passthrough comes last, because it depends on the guards of the finished route for `/`.
         host.passthrough = self.passthrough(&host, ingresses, &mut found);
 
-        let objects = ingresses
-            .sets
-            .iter()
-            .map(|set| (&set.owner, &*set.effects, &[][..]));
+        let objects = ingresses.sets.iter().map(|set| ReservingObject {
+            owner: &set.owner,
+            effects: &set.effects,
+            rules: &[],
+            is_authenticated_by_parent: false,
+        });
         CompiledHost {
             host: Some(routes::reuse_host(host, previous, &self.policies.derived)),
             reserved: reserved_fields::collect(objects, self.settings),

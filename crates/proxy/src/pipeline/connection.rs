@@ -6,7 +6,7 @@ use std::num::NonZeroU16;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use http::{HeaderValue, Uri};
+use http::{HeaderName, HeaderValue, Uri};
 use portcullis_base::cipher_suites::SuiteSet;
 use portcullis_base::fields::{FieldValue, Fields, Known};
 use portcullis_base::names::HostName;
@@ -77,6 +77,8 @@ pub struct Subrequest {
     pub certificate: Option<Rc<PresentedCertificate>>,
     /// The URLs of the subrequests that led to this one, and its own.
     pub chain: Vec<Uri>,
+    /// The identity headers that the route gets, because it is the service that fills them.
+    pub kept_fields: Vec<HeaderName>,
 }
 
 impl ClientConnection {

@@ -146,10 +146,14 @@ impl<'a> RequestContext<'a> {
         }
     }
 
-    /// Whether a Gateway's guard or a listener's filter has set this request field.
+    /// Whether a Gateway's guard or a listener's filter has set this request field, or a subrequest
+    /// carries it to the authentication service.
     pub fn is_trusted_field(&self, name: &HeaderName) -> bool {
-        self.filtering
-            .as_ref()
-            .is_some_and(|filtering| filtering.trusted_fields.contains(name))
+        let subrequest = self.connection.subrequest.as_ref();
+        subrequest.is_some_and(|subrequest| subrequest.kept_fields.contains(name))
+            || self
+                .filtering
+                .as_ref()
+                .is_some_and(|filtering| filtering.trusted_fields.contains(name))
     }
 }

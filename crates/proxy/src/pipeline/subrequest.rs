@@ -287,7 +287,16 @@ impl ReceiverLocation {
         // The gateway serves the host. With `ReceiverReason::Dns`, the route is neither on the
         // client's host nor in a trusted namespace, so it counts only if the name resolves to this
         // gateway.
-        let inside = || connect(request, url, found.target.clone()?, found.reach, outgoing);
+        let inside = || {
+            connect(
+                request,
+                from,
+                url,
+                found.target.clone()?,
+                found.reach,
+                outgoing,
+            )
+        };
         let target = found.target.as_ref().ok();
 
         // A TLS passthrough host has no HTTP routes to enter. It is reached by name, or directly at
@@ -453,6 +462,7 @@ fn extend_chain(request: &ClientRequest<'_>, url: &Uri) -> Result<Vec<Uri>, Reso
 /// Builds the virtual connection on which a subrequest of `request` arrives at `target`.
 fn connect(
     request: &ClientRequest<'_>,
+    from: &Route,
     url: &Uri,
     target: SubrequestEntry,
     reach: ReceiverReason,
@@ -507,6 +517,13 @@ fn connect(
         _ => None,
     };
 
+    // The client's copies for an authentication service must not get past the reservations of
+    // another namespace.
+    let mut kept_fields = Vec::new();
+    if route.owner.namespace == from.owner.namespace && !rules.is_guest(&route) {
+        kept_fields.extend(request.withheld().map(|(name, _)| name.clone()));
+    }
+
     let mut connection =
         ClientConnection::new(parent.pipeline.clone(), parent.peer, None, None).at_site(site);
     connection.counted = parent.counted.clone();
@@ -522,6 +539,7 @@ fn connect(
         route,
         listener,
         chain,
+        kept_fields,
     }));
     Ok(Box::new(connection))
 }

@@ -20,6 +20,7 @@ const FREELY_INHERITED: usize = 1 << 10;
 /// The limit for the inherited bytes of one host, and of one file. Each path gets its own copy.
 const MAX_INHERITED: usize = 4 << 20;
 const SNIPPET: &str = "configuration-snippet";
+const DENYLIST: &str = "denylist-source-range";
 
 /// The options that turn a guard on, each with the start of the names of its other options.
 const GUARD_FAMILIES: [(&str, &str); 7] = [
@@ -215,10 +216,12 @@ fn inherit(entry: &SiteEntry, parent: Option<&SiteEntry>) -> SiteEntry {
         !guards.iter().any(is_unset) || guards.iter().any(|it| *it != "auth-type" && is_kept(it))
     });
 
-    if let (Some(snippet), Some(outer)) = (own.get_mut(SNIPPET), inherited.get(SNIPPET))
-        && access_lines(&snippet.text).is_empty()
-    {
+    // Refusals add up, so these two options extend the inherited value instead of replacing it.
+    if let (Some(snippet), Some(outer)) = (own.get_mut(SNIPPET), inherited.get(SNIPPET)) {
         snippet.text = with_inherited_guards(&snippet.text, &outer.text).into();
+    }
+    if let (Some(list), Some(outer)) = (own.get_mut(DENYLIST), inherited.get(DENYLIST)) {
+        list.text = format!("{},{}", list.text, outer.text).into();
     }
 
     // `satisfy: any` would let the inherited guards replace the path's own.
@@ -289,18 +292,23 @@ fn access_lines(snippet: &str) -> String {
         .collect()
 }
 
-/// Returns a path's snippet with the guards of the snippet above it.
+/// Returns a path's snippet with the guards of the snippet above it, unless it lifts them.
 fn with_inherited_guards(own: &str, outer: &str) -> String {
+    let own_lines = access_lines(own);
+    if own_lines.lines().any(|line| line == "allow all;") {
+        return own.to_owned();
+    }
+
     let origin = SnippetOrigin::Annotation {
         namespace: "default",
         variables: &Snippet::variables_in(outer),
     };
     match Snippet::parse(outer, BlockContext::Route, origin) {
-        // A condition can depend on any line before it, so the whole snippet runs first.
-        Ok(parsed) if parsed.may_deny_by_request() => format!("{outer}\n{own}"),
-        Ok(_) => format!("{own}\n{}", access_lines(outer)),
-        // An invalid snippet may have been meant to deny, so it closes the path too.
-        Err(_) => format!("{own}\n{outer}"),
+        Ok(parsed) if !parsed.may_stop_request() => format!("{own}\n{}", access_lines(outer)),
+        // A condition can depend on any line before it, so the whole snippet runs first. An invalid
+        // one may have been meant to deny, and closes the path too. The first matching `allow` or
+        // `deny` decides, so those of the path are repeated in front.
+        _ => format!("{own_lines}{outer}\n{own}"),
     }
 }
 

@@ -11,11 +11,8 @@ mod redirects;
 mod replacements;
 mod sessions;
 
-use http::HeaderName;
 use portcullis_base::names::HostPattern;
-use portcullis_snapshot::access::auth_filter::is_control_field;
 use portcullis_snapshot::access::limits::{Limits, StatedLimits};
-use portcullis_snippets::identity;
 use portcullis_tls::policy::TlsOptions;
 
 use self::canary::StatedCanary;
@@ -65,7 +62,6 @@ impl Stated {
         }
 
         let effects = Effects {
-            snippet_identity: self.snippet_identity(),
             redirect: self.redirects.for_all_paths(),
             response: self.response.finish(),
             replacements: self.replacements.finish(),
@@ -99,16 +95,6 @@ impl Stated {
         };
 
         (self.canary.finish(), effects, host_effects)
-    }
-
-    /// Returns the headers that the snippets fill from the `auth-url` response.
-    fn snippet_identity(&self) -> Box<[HeaderName]> {
-        let snippets = [&self.host.snippet, &self.route.snippet, &self.login.snippet];
-        let mut fields = identity::fields(snippets.into_iter().filter_map(Option::as_deref));
-
-        // A request cannot be routed or read without headers such as `Host`.
-        fields.retain(|name| !is_control_field(name));
-        fields.into_iter().cloned().collect()
     }
 }
 

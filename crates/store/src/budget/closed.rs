@@ -12,7 +12,7 @@ use portcullis_snapshot::routing::paths::PathMatch;
 use portcullis_snapshot::routing::paths::patterns::PathPattern;
 use smallvec::SmallVec;
 
-use crate::routes::effects::{Effects, HostEffects, PathSyntax};
+use crate::routes::effects::{Effects, HostEffects, IdentityHeaders, PathSyntax};
 use crate::routes::gateway::{GatewayRoute, GatewayRule, RuleMatch};
 use crate::routes::path_patterns::PathPatterns;
 use crate::routes::{
@@ -24,11 +24,13 @@ use crate::routes::{
 const MAX_SUBJECT_SIZE: usize = 8 << 10;
 /// The maximum number of `from-to-www-redirect` hosts. Any beyond that are not served.
 const MAX_REDIRECTED: usize = 1000;
+/// The maximum number of identity headers of each kind that stay reserved.
+const MAX_RESERVED: usize = 256;
 
 /// Returns the fail-closed form of an Ingress: the same hosts and paths, each of which refuses its
 /// requests.
 pub(super) fn ingress(set: &RouteSet) -> RouteSet {
-    let effects = effects();
+    let effects = effects(&[set]);
     let rule = |rule: &PathRule| PathRule {
         answer: RuleAction::Refuse,
         effects: effects.clone(),
@@ -234,6 +236,7 @@ fn with_host_effects_of(new: &RouteSet, old: &RouteSet) -> RouteSet {
         .into_iter()
         .collect();
     RouteSet {
+        effects: effects(&[old, new]),
         host_effects: host_effects.into(),
         references,
         ..new.clone()
@@ -262,8 +265,21 @@ pub fn all_paths(refused: &GatewayRoute) -> GatewayRoute {
     }
 }
 
-fn effects() -> Arc<Effects> {
+/// Returns the effects of a fail-closed form. The identity headers of all `versions` stay reserved,
+/// because other objects' paths can lead to the same backend.
+fn effects(versions: &[&RouteSet]) -> Arc<Effects> {
+    let mut identity = IdentityHeaders::default();
+    for set in versions {
+        let own = &set.effects.identity;
+        identity.authenticates |= own.authenticates;
+        identity.listed.extend_from_slice(&own.listed);
+        identity.filled.extend_from_slice(&own.filled);
+    }
+    identity.listed.truncate(MAX_RESERVED);
+    identity.filled.truncate(MAX_RESERVED);
+
     Arc::new(Effects {
+        identity,
         refusal: Some(FailClosedCause::Object),
         ..Effects::default()
     })

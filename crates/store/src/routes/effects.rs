@@ -76,8 +76,7 @@ pub struct Effects {
     pub downloads: DownloadEffects,
     /// `configuration-snippet`.
     pub snippet: Option<Arc<Snippet>>,
-    /// The request headers that the object's snippets fill with `auth_request_set`.
-    pub snippet_identity: Box<[HeaderName]>,
+    pub identity: IdentityHeaders,
     /// One of the object's valid snippet annotations, if any. The settings can forbid these.
     pub snippet_annotation: Option<&'static str>,
     /// The snippet variables that the `custom-headers` ConfigMap can read.
@@ -95,6 +94,22 @@ pub struct Effects {
     pub errors: ErrorEffects,
     pub mirror: Option<Box<StatedMirror>>,
     pub traces: TraceOptions,
+}
+
+/// The default of `api-key-name-header`.
+pub const API_KEY_NAME: HeaderName = HeaderName::from_static("x-api-key-name");
+
+/// The request headers in which an object can name a user to its backend. They come from the text
+/// of its annotations, so an invalid object has them too.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct IdentityHeaders {
+    /// Whether an annotation is meant to authenticate clients.
+    pub authenticates: bool,
+    /// The headers that such annotations set, such as those in `auth-response-headers`.
+    pub listed: Vec<HeaderName>,
+    /// The headers that snippets fill from a variable. They count only with authentication, which
+    /// can also come from the settings, a filter or a Gateway.
+    pub filled: Vec<HeaderName>,
 }
 
 /// A Service that a snippet names with `proxy_pass` or `$proxy_upstream_name`.
@@ -151,6 +166,8 @@ impl Rewriting {
 pub struct AddressLists {
     pub allowed: Option<Box<[IpNet]>>,
     pub denied: Option<Box<[IpNet]>>,
+    /// Whether `denied` adds to the denylist in the settings, as on a site, instead of replacing it.
+    pub extends_default: bool,
 }
 
 /// The `api-key-*` annotations. Any of them makes the routes require a key.
@@ -580,7 +597,13 @@ impl Effects {
             .allowed
             .as_ref()
             .unwrap_or(&defaults.allowed_sources);
-        let denied = sources.denied.as_ref().unwrap_or(&defaults.denied_sources);
+        let denied = match &sources.denied {
+            Some(own) if sources.extends_default => {
+                &[&**own, &defaults.denied_sources].concat().into()
+            }
+            Some(own) => own,
+            None => &defaults.denied_sources,
+        };
 
         RoutePolicy {
             redirect: self.https.with_defaults(defaults),

@@ -5,12 +5,14 @@ use portcullis_base::names::HostPattern;
 use portcullis_settings::Settings;
 use portcullis_settings::flags::NGINX_CONTROLLER;
 use portcullis_settings::gateway_addresses::GatewayAddresses;
+use portcullis_snapshot::routing::hosts::{HostConfig, Route};
 use portcullis_store::objects::foreign_policy::{PolicyPurpose, TargetSelection};
 use portcullis_store::objects::gateway::load_balancer::{SERVICE_TYPE, SOURCE_RANGES, is_internal};
 use portcullis_store::objects::{Gateway, Kind};
+use portcullis_store::routes::RouteSet;
 
-use super::hosts;
-use crate::examine::OfflineGateway;
+use super::{annotations, hosts};
+use crate::examine::{OfflineGateway, stricter};
 
 /// Returns one diagnostic for each object and change.
 pub(super) fn changes(examined: &OfflineGateway) -> Vec<Diagnostic> {
@@ -44,6 +46,46 @@ pub(super) fn changes(examined: &OfflineGateway) -> Vec<Diagnostic> {
 fn changed(examined: &OfflineGateway, object: ObjectRef, message: String) -> Diagnostic {
     let finding = Finding::warning(Reason::ChangedByUpgrade, message);
     examined.origins.locate(finding.at(object, ""))
+}
+
+/// Version 0.7 reserved a header only if it was filled directly from `auth_request_set`.
+pub(super) fn of_identity_headers(route: &Route, set: &RouteSet) -> Option<&'static str> {
+    stricter::reserves_filled_headers(&set.effects, &route.policy).then_some(
+        "clients can no longer send the headers that a snippet fills from a variable, such as one \
+         of auth_request_set, to any path of the host. If a path needs one, use another name there",
+    )
+}
+
+/// In version 0.7, a site's own rules replaced those of its host and of the settings.
+pub(super) fn of_site(
+    examined: &OfflineGateway,
+    host: &HostConfig,
+    route: &Route,
+    set: &RouteSet,
+) -> Option<&'static str> {
+    route.owner.site()?;
+    let settings = &examined.compiled.snapshot.settings;
+    let above = route.path.rsplit_once('/').filter(|_| &*route.path != "/");
+    let parent = above.and_then(|(above, _)| host.routes.find(&format!("{above}/")));
+    let parent = parent.and_then(|parent| annotations(&examined.store, parent));
+
+    // A path that only inherits has the same value as its parent.
+    let own = &set.effects;
+    let is_below_rules = parent.is_some_and(|parent| {
+        let outer = &parent.effects;
+        outer.sources.denied.is_some() && outer.sources.denied != own.sources.denied
+            || outer.snippet != own.snippet
+                && outer.snippet.as_ref().is_some_and(|it| !it.is_passive())
+    });
+    let has_own_rules = route.policy.sources.is_some() || route.policy.snippet.is_some();
+    let is_below_server = has_own_rules && host.snippet.as_ref().is_some_and(|it| it.may_deny());
+    let has_two_lists = own.sources.denied.is_some() && !settings.denylist_source_range.is_empty();
+
+    (is_below_rules || is_below_server || has_two_lists).then_some(
+        "the site's own snippet and address lists no longer replace the snippets and denylists \
+         above it. A location or a break in such a snippet can skip the site's own rules. To drop \
+         that snippet, write allow all; in the site's",
+    )
 }
 
 /// Version 0.7 had the behavior of ingress-nginx only under its usual controller name.

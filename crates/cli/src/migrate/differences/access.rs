@@ -24,8 +24,10 @@ pub fn guarded_variants(case: &IngressCase<'_>) -> Option<String> {
 }
 
 pub fn identity_headers_of_host(case: &IngressCase<'_>) -> Option<String> {
-    let has_snippet = !case.set.effects.snippet_identity.is_empty();
-    case.find_host(|served| has_snippet || stricter::reserves_identity_headers(served.route))
+    case.find_host(|served| {
+        stricter::reserves_filled_headers(&case.set.effects, &served.route.policy)
+            || stricter::reserves_identity_headers(served.route)
+    })
 }
 
 pub fn verified_auth_url(case: &IngressCase<'_>) -> Option<String> {

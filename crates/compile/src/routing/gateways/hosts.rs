@@ -31,7 +31,7 @@ use super::service_stats::ServiceStats;
 use super::sharing;
 use super::state::{self, Attachment, Dirty, GatewayState, HostState, ListenerRoutes, MatchKey};
 use super::unattached::UnattachedRoutes;
-use crate::access::reserved_fields;
+use crate::access::reserved_fields::{self, ReservingObject};
 use crate::access::shadowed_guards::guarded::{GuardedHost, has_guards};
 use crate::phase::PhaseInput;
 use crate::rechecks::earliest;
@@ -78,9 +78,13 @@ impl GatewayCompiler<'_> {
                 .chain(added.remove(host).unwrap_or_default())
                 .collect();
             attachments.sort_by(|a, b| order(a).cmp(&order(b)));
-            let objects = attachments
-                .iter()
-                .map(|it| (&it.route.owner, &**it.route.effects(), &*it.route.rules));
+            let objects = attachments.iter().map(|it| ReservingObject {
+                owner: &it.route.owner,
+                effects: it.route.effects(),
+                rules: &it.route.rules,
+                is_authenticated_by_parent: state::find(&state.parents, &it.listener)
+                    .is_some_and(|(_, listener)| listener.authenticates()),
+            });
             reserved.push((host, reserved_fields::collect(objects, input.settings)));
 
             // If the process crashes here, the crash mark blames the route with the most rules. The

@@ -81,6 +81,14 @@ impl CheckedListener {
             || gateway_guards.is_some_and(GatewayAnnotations::hides_backend)
     }
 
+    /// Whether the listener or its Gateway establishes who a client is.
+    pub fn authenticates(&self) -> bool {
+        let gateway = self.for_routes.as_deref();
+        self.clients.is_some()
+            || self.filters.is_some()
+            || gateway.is_some_and(|gateway| gateway.effects().identity.authenticates)
+    }
+
     /// Checks the protocol, port and route kinds of a listener. Certificates and conflicts with
     /// other listeners are checked later.
     pub fn new(

@@ -1,5 +1,8 @@
 //! The address lists of a route, and `allow` and `deny` of snippets.
 
+use std::net::IpAddr;
+
+use portcullis_snapshot::access::client_addresses::SourceRanges;
 use portcullis_snapshot::routing::hosts::Route;
 use portcullis_snippets::access_rules::Satisfy;
 
@@ -65,32 +68,24 @@ fn match_address(
         return AddressMatch::DeniedByHost;
     }
 
-    let sources = route.policy.sources.as_deref();
-    let own = route
-        .policy
-        .snippet
-        .as_ref()
-        .map(|snippet| &snippet.access)
-        .filter(|rules| !rules.is_empty());
-    // As in nginx, a route's rules replace its host's. ACME challenges inherit none, so that the CA
-    // can reach them.
-    let inherits = sources.is_none() && !route.policy.is_challenge;
-    let rules = match (own, scripted) {
-        (None, Some(scripted)) if inherits => scripted.host.as_ref().map(|host| &host.access),
-        _ => own,
-    };
+    let listing = |address| {
+        // The rules return `Some(true)` for `allow` and `Some(false)` for `deny`.
+        let (sources, outcome) = match scripted {
+            Some(scripted) if route.owner.site().is_some() => for_site(address, route, scripted),
+            _ => for_ingress(address, route, scripted),
+        };
 
-    // The rules return `Some(true)` for `allow` and `Some(false)` for `deny`. Only an explicit
-    // allowance counts as a credential for `satisfy: any`, so a client that no rule names is
-    // `Unlisted`.
-    let listing = |address| match rules.and_then(|rules| rules.outcome(address)) {
-        _ if sources.is_some_and(|sources| !sources.admit(address)) => AddressMatch::Denied,
-        Some(false) => AddressMatch::Denied,
-        Some(true) => AddressMatch::Allowed,
-        // An allowlist that did not deny the client in the first arm has named it. Being absent
-        // from a denylist is no allowance.
-        None if sources.is_some_and(|sources| sources.has_allowlist()) => AddressMatch::Allowed,
-        None => AddressMatch::Unlisted,
+        // Only an explicit allowance counts as a credential for `satisfy: any`, so a client that no
+        // rule names is `Unlisted`.
+        match outcome {
+            _ if sources.is_some_and(|sources| !sources.admit(address)) => AddressMatch::Denied,
+            Some(false) => AddressMatch::Denied,
+            Some(true) => AddressMatch::Allowed,
+            // An allowlist that did not deny the client in the first arm has named it. Being absent
+            // from a denylist is no allowance.
+            None if sources.is_some_and(|sources| sources.has_allowlist()) => AddressMatch::Allowed,
+            None => AddressMatch::Unlisted,
+        }
     };
 
     // If the client has several possible addresses, the least favorable one counts.
@@ -102,4 +97,51 @@ fn match_address(
     } else {
         AddressMatch::Denied
     }
+}
+
+/// Returns the address lists that apply, and the outcome of `allow` and `deny`. As in nginx, a
+/// route's rules replace its host's.
+#[inline]
+fn for_ingress<'a>(
+    address: IpAddr,
+    route: &'a Route,
+    scripted: Option<&SnippetState>,
+) -> (Option<&'a SourceRanges>, Option<bool>) {
+    let sources = route.policy.sources.as_deref();
+    let mut block = route
+        .policy
+        .snippet
+        .as_ref()
+        .filter(|it| !it.access.is_empty());
+
+    // ACME challenges inherit no rules, so that the CA can reach them.
+    if block.is_none() && sources.is_none() && !route.policy.is_challenge {
+        block = scripted.and_then(|scripted| scripted.host.as_ref());
+    }
+    (sources, block.and_then(|it| it.access.outcome(address)))
+}
+
+/// Works like [`for_ingress`], but refusals add up: if a block has no rule for the client, the
+/// enclosing block decides.
+fn for_site<'a>(
+    address: IpAddr,
+    route: &'a Route,
+    scripted: &'a SnippetState,
+) -> (Option<&'a SourceRanges>, Option<bool>) {
+    let sources = route.policy.sources.as_deref();
+    for location in scripted.locations.iter().rev() {
+        if let Some(outcome) = location.access.outcome(address) {
+            return (sources, Some(outcome));
+        }
+    }
+
+    // A location with rules of its own has replaced the snippet and the lists in `route`.
+    let base = &scripted.base.as_deref().unwrap_or(route).policy;
+    let servers = scripted.guest_server.iter().chain(&scripted.host);
+    let mut blocks = base
+        .snippet
+        .iter()
+        .chain(servers.filter(|_| !base.is_challenge));
+    let outcome = blocks.find_map(|block| block.access.outcome(address));
+    (sources.or(base.sources.as_deref()), outcome)
 }

@@ -1,6 +1,7 @@
 //! External authentication (`auth-url`): a service receives the request header and allows or denies
 //! the request.
 
+use std::borrow::Cow;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -235,7 +236,11 @@ async fn response_for(
     let connection = request.visitor().connection;
     let cache = &connection.pipeline.auth_service_cache;
     let deadlines = &connection.pipeline.worker.deadlines;
-    let values = scripted::values(scripted, request, Some(&matched.route));
+    let headers = headers_for_service(request, &matched.route, auth, scripted);
+    let values = RequestValues {
+        headers: &headers,
+        ..scripted::values(scripted, request, Some(&matched.route))
+    };
     let url = url_for(request, auth, scripted, &values)?;
 
     // A snippet can derive a route that exists for one request only, so the key uses the route in
@@ -255,7 +260,7 @@ async fn response_for(
     // If the request's CPU allowance ran out, the URL or the key may be incomplete.
     Refusal::check_work()?;
     if let Some(key) = &key
-        && let Some(cached) = cache.get(key, request.headers(), deadlines.now())
+        && let Some(cached) = cache.get(key, &headers, deadlines.now())
     {
         return Ok(cached);
     }
@@ -289,9 +294,48 @@ async fn response_for(
         headers: head.headers,
     });
     if let (Some(key), Some(rules)) = (key, &auth.cache) {
-        cache.put(key, rules, &response, request.headers(), deadlines.now());
+        cache.put(key, rules, &response, &headers, deadlines.now());
     }
     Ok(response)
+}
+
+/// Returns the request header with the client's copies of the fields that the service fills. The
+/// service may verify such a value, for example a tenant, before it returns it.
+fn headers_for_service<'a>(
+    request: &'a ClientRequest<'_>,
+    route: &Route,
+    auth: &ExternalAuth,
+    scripted: Option<&SnippetState>,
+) -> Cow<'a, Fields> {
+    let mut headers = Cow::Borrowed(request.headers());
+    if request.withheld().next().is_none() {
+        return headers;
+    }
+
+    // After an `auth_request_set`, any variable that is not built in may come from the service.
+    let mut filled = Vec::from_iter(&auth.response_fields);
+    let rules = scripted::header_rules(scripted, route.policy.headers.as_deref());
+    let mut all_rules = rules
+        .clone()
+        .chain(auth.snippet.iter().map(|it| &it.headers));
+    if all_rules.any(|rules| !rules.login_variables.is_empty()) {
+        for (name, value) in rules.flat_map(|rules| &rules.request) {
+            if value.has_own_variables() {
+                filled.push(name);
+            }
+        }
+    }
+
+    // A value that is in the request by now is the gateway's, and takes precedence.
+    for (name, value) in request.withheld() {
+        if work::spend(RULE_COST + filled.len())
+            && filled.contains(&name)
+            && !request.headers().contains(name)
+        {
+            headers.to_mut().append(name, value);
+        }
+    }
+    headers
 }
 
 /// Whether this is a subrequest that has come back through a load balancer and now looks like a
@@ -436,7 +480,7 @@ fn fields_for(
     url: &Uri,
     values: &RequestValues<'_>,
 ) -> OutgoingFields {
-    let mut fields = request.copy_fields();
+    let mut fields = request.fields_for_subrequest(values.headers.clone());
     if let Some(certificate) = &matched.certificate {
         certificate.insert_into(&mut fields.headers);
     }

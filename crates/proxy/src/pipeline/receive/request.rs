@@ -57,6 +57,11 @@ struct RoutedVariant {
     target: String,
 }
 
+/// The client's copies of identity headers. This is an extension of the request, so that other
+/// requests pay nothing for it.
+#[derive(Clone, Default)]
+struct WithheldFields(Fields);
+
 impl<'a> ClientRequest<'a> {
     pub(super) fn new(
         head: &'a mut Request<RequestBody>,
@@ -275,7 +280,11 @@ impl<'a> ClientRequest<'a> {
 
     /// Copies the header fields for a subrequest, which gets the same request ID.
     pub fn copy_fields(&self) -> OutgoingFields {
-        let mut headers = self.headers().clone();
+        self.fields_for_subrequest(self.headers().clone())
+    }
+
+    /// Works like [`Self::copy_fields`], with `headers` in place of the request's.
+    pub fn fields_for_subrequest(&self, mut headers: Fields) -> OutgoingFields {
         self.visitor
             .request_id
             .get_or_init(request_id::unpredictable);
@@ -338,9 +347,7 @@ impl<'a> ClientRequest<'a> {
                 _ => None,
             };
 
-            self.head
-                .headers_mut()
-                .remove_if(|name| fields::is_changed_by(name, rule));
+            self.remove_from_header(|name| fields::is_changed_by(name, rule));
             if let Some((name, value)) = field {
                 self.add_field(name, value);
             }
@@ -355,8 +362,26 @@ impl<'a> ClientRequest<'a> {
         }
     }
 
+    /// Removes fields for all readers, including those of [`Self::withheld`].
     pub fn remove_from_header(&mut self, is_removed: impl Fn(&HeaderName) -> bool) {
+        if let Some(WithheldFields(copies)) = self.head.extensions_mut().get_mut() {
+            copies.remove_if(&is_removed);
+        }
         self.head.headers_mut().remove_if(is_removed);
+    }
+
+    /// Moves fields from the header to [`Self::withheld`].
+    pub fn withhold(&mut self, is_withheld: impl Fn(&HeaderName) -> bool) {
+        let WithheldFields(mut copies) = self.head.extensions_mut().remove().unwrap_or_default();
+        copies.extend(self.headers().iter().filter(|(name, _)| is_withheld(name)));
+        self.head.extensions_mut().insert(WithheldFields(copies));
+        self.head.headers_mut().remove_if(is_withheld);
+    }
+
+    /// Returns the client's copies of identity headers, which only the `auth-url` service may get.
+    pub fn withheld(&self) -> impl Iterator<Item = (&HeaderName, FieldValue<'_>)> {
+        let withheld = self.head.extensions().get::<WithheldFields>();
+        withheld.into_iter().flat_map(|copies| copies.0.iter())
     }
 
     pub fn remove_from_trailers(&mut self, is_removed: impl Fn(&HeaderName) -> bool + 'static) {

@@ -1,5 +1,5 @@
 //! Removes the client's copies of identity fields, before a match, a snippet, a variable or the log
-//! reads them (`docs/adr/0059-reserved-fields.md`).
+//! reads them (`docs/adr/0059-reserved-fields.md`). They stay available to the `auth-url` service.
 //!
 //! The fields of a host's owner are reserved on all paths of the host, and a guest's fields on its
 //! own paths.
@@ -94,7 +94,7 @@ pub fn remove(
         if may_remove && is_forged(reservation, request, context) {
             // A trusted field was set by a Gateway's guard or a listener's filter, not by the
             // client.
-            request.remove_from_header(|name| {
+            request.withhold(|name| {
                 reservation.identity.contains(name) && !context.is_trusted_field(name)
             });
             applied.push(&reservation.namespace);

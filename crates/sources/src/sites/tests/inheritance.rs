@@ -95,7 +95,7 @@ fn a_snippet_inherits_only_allow_and_deny() {
         (
             "configuration-snippet: 'dney all;'",
             "configuration-snippet: 'add_header C d;'",
-            &["configuration-snippet=add_header C d;\ndney all;"],
+            &["configuration-snippet=dney all;\nadd_header C d;"],
         ),
     ]);
 }

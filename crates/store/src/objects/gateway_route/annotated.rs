@@ -70,6 +70,7 @@ pub(in crate::objects) fn read_all(
     // These kinds relay connections as `ssl-passthrough` does, so `proxy-protocol` applies.
     read.stated.is_passed_through = matches!(owner.kind, Kind::TlsRoute | Kind::TcpRoute);
     let (_, mut effects, host_effects) = read.stated.finish(&[]);
+    effects.identity = annotations::identity::read(&metadata.annotations, OWN_PREFIX, shared);
 
     // An HTTP listener does not know whether another listener has a certificate for the host, so
     // `ssl-redirect` always redirects.
