@@ -16,6 +16,7 @@ mod paths;
 mod refusals;
 mod rounds;
 mod servers;
+mod site_refusals;
 mod slips;
 mod truth;
 
