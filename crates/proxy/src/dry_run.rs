@@ -275,6 +275,7 @@ fn relay(
     Routing {
         is_relayed: true,
         is_for_solver: false,
+        addresses: vec![client],
         of_gateway: None,
         listener_filters: None,
         route,

@@ -1,5 +1,6 @@
 //! Runs the stages for a request without forwarding it, and skips the rules that would wait.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use http::header::LOCATION;
@@ -30,6 +31,9 @@ pub struct Routing {
     pub is_relayed: bool,
     /// Whether `route` belongs to a cert-manager solver, to which no guard applies.
     pub is_for_solver: bool,
+    /// The addresses that access rules check: the client's, or those that a proxy forwards. Empty
+    /// if the request is malformed.
+    pub addresses: Vec<IpAddr>,
     /// Set if the Gateway has guards, and the request gets past its address rules and fail-closed
     /// rules.
     pub of_gateway: Option<Admission>,
@@ -44,6 +48,7 @@ pub struct Routing {
 
 #[derive(Default)]
 struct Admissions {
+    addresses: Vec<IpAddr>,
     gateway: Option<Admission>,
     route: Option<Admission>,
 }
@@ -55,6 +60,8 @@ pub struct Admission {
     pub authenticates: bool,
     /// The identity providers without whose documents the response is 503.
     pub providers: Vec<Arc<IdentityProvider>>,
+    /// Whether the result assumes that a credential is valid, or that `auth-url` allows it.
+    pub is_unchecked: bool,
     /// Set if the request lacks credentials. Any that it has count as valid.
     pub refusal: Option<LocalResponse>,
 }
@@ -126,6 +133,7 @@ impl ClientConnection {
         Routing {
             is_relayed: false,
             is_for_solver: context.plan.is_for_solver,
+            addresses: admissions.addresses,
             of_gateway: admissions.gateway,
             listener_filters,
             route: context.record.route.take().map(Handle::unwrap_or_clone),
@@ -143,6 +151,8 @@ impl ClientConnection {
         admissions: &mut Admissions,
     ) -> Result<Forwarding, Box<Refusal>> {
         let mut request = receive::receive(head, authority, context)?;
+        admissions.addresses = request.visitor().address.iter().collect();
+
         let matched = loop {
             match route::select(&mut request, context)? {
                 RouteSelection::Matched(matched) => break matched,
@@ -212,8 +222,13 @@ fn simulate_access(
         ..Admission::default()
     });
     if authenticates {
-        let outcome =
-            access::rehearsal::authenticate(request, matched, context, &mut admission.providers);
+        let outcome = access::rehearsal::authenticate(
+            request,
+            matched,
+            context,
+            &mut admission.providers,
+            &mut admission.is_unchecked,
+        );
         admission.refusal = outcome.err().map(LocalResponse::from);
     }
     Ok(())

@@ -16,19 +16,28 @@ use crate::pipeline::refusal::Refusal;
 use crate::pipeline::route::MatchedRoute;
 
 /// Runs the route's authentication rules. `needed` collects the providers without whose documents a
-/// real request would get 503.
+/// real request would get 503. `is_unchecked` is set if a real request could fail a rule that it
+/// passes here.
 pub fn authenticate(
     request: &ClientRequest<'_>,
     matched: &MatchedRoute,
     context: &RequestContext<'_>,
     needed: &mut Vec<Arc<IdentityProvider>>,
+    is_unchecked: &mut bool,
 ) -> Result<(), Box<Refusal>> {
     let policy = &matched.route.policy;
     let mut tally = RuleTally::new(policy.satisfy);
     for rule in policy.authentication.in_order(policy.satisfy) {
-        if tally.is_undecided() {
-            tally.add(assumed_outcome(rule, request, matched, context, needed))?;
+        if !tally.is_undecided() {
+            break;
         }
+
+        // The session cookie of a login is the only credential that is verified here.
+        let outcome = assumed_outcome(rule, request, matched, context, needed);
+        if matches!(outcome, RuleOutcome::Allow(_)) && !matches!(rule, AuthRule::Oidc(_)) {
+            *is_unchecked = true;
+        }
+        tally.add(outcome)?;
     }
     tally.conclude(context.recipient.grpc.as_ref()).map(drop)
 }

@@ -1,5 +1,6 @@
 //! Determines the client address: the connection's peer, or the address that a proxy reports.
 
+use std::iter::once;
 use std::net::IpAddr;
 
 use portcullis_base::fields::Fields;
@@ -92,16 +93,18 @@ impl ClientAddress {
         (address, forwarded.map(Box::new))
     }
 
-    /// Whether `holds` is true for the client and for every address that an untrusted proxy reports
-    /// for it. An entry that is not an address counts as the broadcast address, which only
-    /// catch-all rules contain.
+    /// Returns the client, and then every address that an untrusted proxy reports for it. An entry
+    /// that is not an address counts as the broadcast address, which only catch-all rules contain.
+    #[inline]
+    pub fn iter(&self) -> impl Iterator<Item = IpAddr> {
+        let unknown = IpAddr::from([255; 4]);
+        let claimed = self.unverified.iter();
+        once(self.client).chain(claimed.map(move |claimed| claimed.unwrap_or(unknown)))
+    }
+
+    /// Whether `holds` is true for every address.
     #[inline]
     pub fn all(&self, holds: impl Fn(IpAddr) -> bool) -> bool {
-        let unknown = IpAddr::from([255; 4]);
-        holds(self.client)
-            && self
-                .unverified
-                .iter()
-                .all(|claimed| holds(claimed.unwrap_or(unknown)))
+        self.iter().all(holds)
     }
 }
