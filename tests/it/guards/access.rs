@@ -157,6 +157,27 @@ fn uses_the_address_from_trusted_peers_only() {
     assert_eq!(status("PROXY UNKNOWN"), 403);
 }
 
+#[test]
+fn an_invalid_redirect_closes_its_paths() {
+    let backend = Backend::echo();
+    for annotation in ["permanent-redirect", "temporal-redirect"] {
+        for location in ["new.example", "https://$arg_host/"] {
+            let admin = Ingress::new("admin", "a.example")
+                .path("Prefix", "/admin", "web")
+                .annotation(annotation, location);
+            let gateway = Setup::new()
+                .service("web", &[backend.address()])
+                .ingress(&ingress("a"))
+                .ingress(&admin)
+                .start();
+
+            let statuses = ["/", "/admin", "/ADMIN"]
+                .map(|path| gateway.client().get("a.example", path).status);
+            assert_eq!(statuses, [200, 503, 503], "{annotation}: {location}");
+        }
+    }
+}
+
 #[tokio::test]
 async fn applies_to_every_protocol_and_after_redirects() {
     let backend = Backend::echo();

@@ -169,8 +169,8 @@ fn redirects_apply_to_all_paths_of_their_ingress_only() {
         .object()]);
     assert_eq!(
         world.serves("a.test", "/x"),
-        "a/web:80",
-        "only the invalid value is ignored"
+        "503 permanent-redirect",
+        "the redirect keeps requests from the backend"
     );
     // An unenforceable restriction still closes the route.
     world.apply([web("a", "a.test")

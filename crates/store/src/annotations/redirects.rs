@@ -4,7 +4,7 @@ use http::StatusCode;
 use portcullis_snapshot::routing::redirects::LocationTemplate;
 
 use super::readers::{self, SWITCH};
-use super::row::OnInvalid::Ignored;
+use super::row::OnInvalid::{Closes, Ignored};
 use super::row::{Annotation, InvalidValue, ValueReader, annotations};
 
 const LOCATION: ValueReader<LocationTemplate> = ValueReader {
@@ -48,13 +48,13 @@ pub const ROWS: &[Annotation] = annotations! {
     /// any [variable](snippets.md#variables) in the path and query, but only a few, listed on that
     /// page, in the scheme and host.
     "permanent-redirect": LOCATION => |stated, location| stated.redirects.permanent = Some(location),
-        Ignored, "none", "https://new.example.com$request_uri";
+        Closes, "none", "https://new.example.com$request_uri";
     /// Status code for `permanent-redirect`.
     "permanent-redirect-code": STATUS => |stated, status| stated.redirects.permanent_status = Some(status),
         Ignored, "301", "308";
     /// Like `permanent-redirect`, but temporary. If you set both, this one takes precedence.
     "temporal-redirect": LOCATION => |stated, location| stated.redirects.temporary = Some(location),
-        Ignored, "none", "https://elsewhere.example.com";
+        Closes, "none", "https://elsewhere.example.com";
     /// Status code for `temporal-redirect`.
     "temporal-redirect-code": STATUS => |stated, status| stated.redirects.temporary_status = Some(status),
         Ignored, "302", "307";

@@ -7,6 +7,7 @@ groups:
   then: status 403
   rows:
     bad-allowlist: {mistake: {ingress: {allowlist-source-range: office}}, says: InvalidAnnotation closed 503}
+    bad-redirect: {mistake: {ingress: {permanent-redirect: "not a URL"}}, says: InvalidAnnotation closed 503}
     misspelled-allowlist: {mistake: {ingress: {alowlist-source-range: 10.0.0.0/8}}, says: InvalidAnnotation closed 503}
     empty-allowlist: {mistake: {ingress: {allowlist-source-range: ""}}, says: EmptyAnnotation closed 503}
     unset-allowlist:

@@ -264,7 +264,7 @@ groups:
 - given: {service: {}, ingress: {}}
   rows:
     bad-switch: {mistake: {ingress: {enable-cors: sure}}, says: InvalidAnnotation ignored}
-    bad-redirect: {mistake: {ingress: {permanent-redirect: "not a URL"}}, says: InvalidAnnotation ignored}
+    bad-app-root: {mistake: {ingress: {app-root: "not a path"}}, says: InvalidAnnotation ignored}
     unknown-annotation: {mistake: {ingress: {app-rot: /home}}, says: UnknownAnnotation ignored}
     foreign-annotation: {mistake: {ingress: {haproxy.org/path-rewrite: /home}}, says: ForeignAnnotation ignored}
     no-collector: {mistake: {ingress: {enable-opentelemetry: true}}, says: UnsupportedAnnotation ignored}
