@@ -300,6 +300,26 @@ fn satisfy_any_accepts_an_allowed_address() {
 }
 
 #[test]
+fn global_authentication_covers_the_default_backend() {
+    let (backend, auth) = (Backend::echo(), service());
+    for (like_nginx, of_unknown_host) in [(false, 401), (true, 200)] {
+        let gateway = Setup::new()
+            .service("web", &[backend.address()])
+            .setting(&format!("ingress-nginx-behavior: {like_nginx}"))
+            .setting(&format!("global-auth-url: http://{}/all", auth.address()))
+            .setting("default-backend-service: default/web")
+            .ingress(&Ingress::new("a", "a.example").path("Prefix", "/app", "web"))
+            .start();
+
+        let statuses = |fields| {
+            ["a.example", "unknown.example"].map(|host| request(&gateway, host, "/", fields).status)
+        };
+        assert_eq!(statuses(""), [401, of_unknown_host]);
+        assert_eq!(statuses("Cookie: session=good\r\n"), [200, 200]);
+    }
+}
+
+#[test]
 fn global_authentication_applies_unless_a_route_disables_it() {
     let (backend, auth) = (Backend::echo(), service());
     let snippet =

@@ -21,20 +21,23 @@ use ahash::HashMap;
 use assignments::{PathAction, PathAssignment, PathAssignments, guests};
 use canaries::Canaries;
 use paths::Patterns;
-use policies::{PolicyDefaults, RoutePolicies};
+use policies::{PolicyDefaults, RoutePolicies, RulePath};
 use portcullis_base::clock::Timestamp;
 use portcullis_base::crash_marks::{Blame, mark};
-use portcullis_base::diagnostics::{Diagnostic, Reason};
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::domains::is_for_development;
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::ObjectName;
 use portcullis_base::work;
 use portcullis_settings::Settings;
 use portcullis_snapshot::access::reserved_fields::Reservation;
-use portcullis_snapshot::backends::clusters::ClusterMap;
-use portcullis_snapshot::routing::hosts::{HostConfig, Route};
+use portcullis_snapshot::backends::clusters::{ClusterKey, ClusterMap};
+use portcullis_snapshot::routing::hosts::{HostConfig, Route, RouteAction};
 use portcullis_snapshot::routing::paths::{PathMap, PathMatch};
 use portcullis_snapshot::routing::redirects::{LocationTemplate, Redirect};
 use portcullis_store::routes::RouteSet;
+use portcullis_store::routes::effects::Effects;
 use portcullis_store::{Store, annotations};
 use portcullis_tls::policy::TlsPolicy;
 use routes::RouteInputs;
@@ -150,9 +153,29 @@ impl<'a> IngressHostCompiler<'a> {
     }
 
     /// Compiles the default backend for requests that match no rule.
-    pub fn compile_unmatched(&self, clusters: &ClusterMap) -> Option<Arc<HostConfig>> {
+    pub fn compile_unmatched(mut self, clusters: &ClusterMap) -> Option<Arc<HostConfig>> {
         let service = self.settings.default_backend_service.as_ref()?;
-        let route = routes::default_backend_route(service, self.policies.plain().clone(), clusters);
+
+        // ingress-nginx does not apply `global-auth-url` to unknown hosts.
+        let effects = Arc::new(Effects {
+            global_login: Some(!self.settings.is_nginx()),
+            ..Effects::default()
+        });
+        let root = RulePath {
+            text: "/",
+            pattern: None,
+        };
+        let (policy, refusal) = self.policies.for_path(&effects, root, Kind::Ingress);
+
+        let owner = ObjectName::new("", "");
+        let action = match refusal {
+            Some(cause) => cause.of(ObjectRef::new(Kind::Ingress, &owner)).into(),
+            None => RouteAction::Forward(routes::shared_key(
+                ClusterKey::default_of(service),
+                clusters,
+            )),
+        };
+        let route = Route::catch_all(Kind::Ingress, owner, action, policy);
         let routes = PathMap::new([(PathMatch::Prefix, route.path.clone(), Arc::new(route))]);
         let snippet = self.settings.server_snippet.snippet();
         Some(Arc::new(HostConfig::new(

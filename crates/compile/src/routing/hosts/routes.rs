@@ -7,7 +7,6 @@ use std::sync::Arc;
 use ahash::HashMap;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
-use portcullis_base::names::object::ObjectName;
 use portcullis_snapshot::backends::clusters::{ClusterKey, ClusterMap};
 use portcullis_snapshot::routing::fail_closed::{FailClosed, FailClosedCause};
 use portcullis_snapshot::routing::hosts::{
@@ -442,16 +441,6 @@ fn fallback(rule: &PathRule, clusters: &ClusterMap) -> Option<Arc<ClusterKey>> {
     };
     let service = rule.effects.backend.fallback.as_ref()?;
     Some(shared_key(ClusterKey::default_of(service), clusters))
-}
-
-/// Returns the route for requests that no rule matches.
-pub(super) fn default_backend_route(
-    service: &ObjectName,
-    policy: Arc<RoutePolicy>,
-    clusters: &ClusterMap,
-) -> Route {
-    let action = RouteAction::Forward(shared_key(ClusterKey::default_of(service), clusters));
-    Route::catch_all(Kind::Ingress, ObjectName::new("", ""), action, policy)
 }
 
 /// Reuses the key of an existing cluster, so that routes share one allocation.
