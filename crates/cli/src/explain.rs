@@ -91,5 +91,10 @@ fn table(answer: &Value, layout: TableLayout) -> EscapedText {
         string(answer, "client")
     ));
     text.line("To change that, use --client, --method or --header.");
+    if let Some(port) = answer["mapped_port"].as_u64() {
+        text.line(format_args!(
+            "Whether the URL's port leads to the gateway's port {port} was not checked."
+        ));
+    }
     text
 }

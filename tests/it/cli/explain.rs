@@ -1,5 +1,7 @@
 //! `explain` predicts what real requests get, and has no effect on them.
 
+mod curl;
+
 use std::collections::BTreeSet;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};

@@ -14,11 +14,10 @@ use portcullis_snapshot::routing::gateways::SiteKey;
 use serde::Serialize;
 
 use self::question::ExplainRequest;
-use self::steps::{ExplainStep, Steps};
+use self::steps::{ExplainStep, StepState, Steps};
 use super::query::{ApiRejection, Query};
 use crate::monitor::checks::reach::is_behind_balancer;
 use crate::monitor::health_report::HealthReport;
-use crate::monitor::problem::ServingState;
 use crate::{AdminState, to_json};
 
 const MAX_REDIRECTS: usize = 5;
@@ -28,9 +27,11 @@ struct ExplainResponse<'a> {
     url: &'a str,
     client: IpAddr,
     method: &'a str,
+    /// The gateway's port, if the URL has another one that is assumed to lead there.
+    mapped_port: Option<u16>,
     host: Option<&'a HostPattern>,
     /// The state of the worst step.
-    state: ServingState,
+    state: StepState,
     /// Null if an endpoint gets the request, or if no HTTP response is sent.
     status: Option<u16>,
     steps: Vec<ExplainStep>,
@@ -44,7 +45,9 @@ pub fn explain(state: &AdminState, query: &Query, now: Timestamp) -> Result<Stri
 
     // A site is the listening address and port at which the request would arrive. It is `None` if
     // that port is closed, and then there is no redirect to follow.
-    let site = question.site(&survey.configuration.snapshot);
+    let snapshot = &survey.configuration.snapshot;
+    let site = question.site(snapshot);
+    let local_port = site.map(|site| question.local_port(snapshot, site));
     let mut steps = simulate(&question, site, survey)?;
     if let Some(site) = site {
         follow_redirects(&mut steps, site, survey)?;
@@ -56,8 +59,9 @@ pub fn explain(state: &AdminState, query: &Query, now: Timestamp) -> Result<Stri
         url: &question.url,
         client: question.client,
         method: question.request.method().as_str(),
+        mapped_port: local_port.filter(|port| *port != question.port),
         host: steps.host,
-        state: worst.unwrap_or(ServingState::Works),
+        state: worst.unwrap_or(StepState::Works),
         status: steps.status.map(u16::from),
         steps: steps.list,
     }))
@@ -79,8 +83,7 @@ fn simulate<'a>(
 
     let name = question.host.as_str();
 
-    // `redirect-port` is a plain HTTP port that only redirects to HTTPS.
-    let only_redirects = !question.is_tls && snapshot.settings.redirect_port == Some(question.port);
+    let only_redirects = question.is_for_redirect_port(snapshot);
     let arrival = DryRunConnection {
         site,
         server_name: question.is_tls.then_some(name),
@@ -155,14 +158,14 @@ fn follow_redirects(
         }
         visited.push(question.url.clone());
 
-        // The client reconnects to the same address, with TLS (`true`) and on the redirect's port.
-        // If that port is closed, `target` is `None` and the simulation fails.
-        let target = snapshot.gateways.site_beside(site, true, question.port);
+        // The client reconnects to the same address, on the redirect's port. If that port is
+        // closed, `target` is `None` and the simulation fails.
+        let target = question.site_beside(snapshot, site);
         let next = simulate(&question, target, survey)?;
         if let Some(failure) = next
             .list
             .into_iter()
-            .find(|step| step.state == ServingState::Fails)
+            .find(|step| step.state == StepState::Fails)
         {
             steps.explain_failed_redirect(&question.url, failure);
             break;

@@ -116,7 +116,9 @@ impl Network {
     }
 
     fn request(&self, address: Address, port: Port, name: &str) -> Hop {
-        let shared = (address == Address::Shared).then_some(&self.shared[usize::from(port.is_tls)]);
+        // Any other port is closed unless a listener has it.
+        let is_shared = address == Address::Shared && port.is_standard();
+        let shared = is_shared.then_some(&self.shared[usize::from(port.is_tls)]);
         let socket = self.of_listeners.get(&(address, port)).or(shared);
         let (wire, is_trusted) = match socket {
             Some(socket) => self.connect(*socket, port, name),

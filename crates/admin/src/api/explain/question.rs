@@ -6,20 +6,19 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::header::{AUTHORIZATION, HOST, USER_AGENT};
-use http::{HeaderName, HeaderValue, Request, StatusCode, Uri};
-use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
+use http::{HeaderName, HeaderValue, Request, StatusCode};
+use percent_encoding::percent_decode_str;
 use portcullis_base::names::domains::is_within;
 use portcullis_base::names::{HostName, HostPattern};
 use portcullis_settings::Settings;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::gateways::SiteKey;
+use url::{Position, Url};
 
 use crate::api::query::{ApiRejection, Query};
 
 /// An address from a documentation range (RFC 5737), so that it is on no allowlist.
 const REMOTE_CLIENT: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
-/// Characters that browsers encode in a pasted URL.
-const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
 
 /// A request and its client, built from the `url`, `client`, `method` and `header` parameters.
 pub struct ExplainRequest {
@@ -37,9 +36,8 @@ impl ExplainRequest {
     /// that.
     pub fn new(query: &Query, settings: &Settings) -> Result<Self, ApiRejection> {
         let url = query.required("url")?;
-        let invalid =
-            || ApiRejection::invalid("url", url, "a URL such as https://shop.example.com/cart");
-        let mut question = Self::from_url(url.trim()).ok_or_else(invalid)?;
+        let mut question = Self::from_url(url.trim())
+            .ok_or_else(|| invalid("url", "a URL such as https://shop.example.com/cart"))?;
         question.client = query
             .parse("client", "an IP address")?
             .unwrap_or_else(|| question.likely_client(settings));
@@ -47,8 +45,10 @@ impl ExplainRequest {
             .parse("method", "a method such as POST")?
             .unwrap_or_default();
 
+        // As in curl, an `Authorization` header replaces the credentials in the URL.
+        let from_url = question.request.headers_mut().remove(AUTHORIZATION);
         for line in query.all("header") {
-            let invalid = || ApiRejection::invalid("header", line, "NAME: VALUE");
+            let invalid = || invalid("header", "NAME: VALUE");
             let (name, value) = header(line).ok_or_else(invalid)?;
             if name == HOST {
                 question.replace_host(value).ok_or_else(invalid)?;
@@ -58,6 +58,9 @@ impl ExplainRequest {
         }
 
         let headers = question.request.headers_mut();
+        if let Some(credentials) = from_url {
+            headers.entry(AUTHORIZATION).or_insert(credentials);
+        }
         headers
             .entry(USER_AGENT)
             .or_insert(HeaderValue::from_static("Mozilla/5.0"));
@@ -98,34 +101,37 @@ impl ExplainRequest {
             .split_once("://")
             .is_some_and(|(scheme, _)| !scheme.contains(['/', '?', '#']));
         let scheme = if has_scheme { "" } else { "https://" };
-        let uri: Uri = format!("{scheme}{}", utf8_percent_encode(url, ENCODED))
-            .parse()
-            .ok()?;
 
-        let scheme = uri
-            .scheme_str()
-            .filter(|scheme| matches!(*scheme, "http" | "https"))?;
-        let is_tls = scheme == "https";
-
-        // Credentials move to their header, because the response repeats the URL.
-        let mut request = Request::builder();
-        let mut authority = uri.authority()?.as_str();
-        if let Some((credentials, host)) = authority.rsplit_once('@') {
-            let encoded = STANDARD.encode(Vec::from_iter(percent_decode_str(credentials)));
-            request = request.header(AUTHORIZATION, format!("Basic {encoded}"));
-            authority = host;
+        // `Url` would take the first segment of a bare path for the host.
+        if url.starts_with('/') {
+            return None;
         }
 
-        let target = uri.query().map_or(uri.path().to_owned(), |query| {
-            format!("{}?{query}", uri.path())
-        });
+        // `Url` would turn a backslash into a slash. curl sends it, and the gateway treats it
+        // like `%5C`.
+        let url = Url::parse(&format!("{scheme}{}", url.replace('\\', "%5C"))).ok()?;
+        if !matches!(url.scheme(), "http" | "https") {
+            return None;
+        }
+
+        let authority = &url[Position::BeforeHost..Position::AfterPort];
+        let target = &url[Position::BeforePath..Position::AfterQuery];
+        let mut request = Request::get(target).header(HOST, authority);
+
+        // Credentials move to their header, because the response repeats the URL.
+        if !url.username().is_empty() || url.password().is_some() {
+            let credentials = format!("{}:{}", url.username(), url.password().unwrap_or_default());
+            let encoded = STANDARD.encode(Vec::from_iter(percent_decode_str(&credentials)));
+            request = request.header(AUTHORIZATION, format!("Basic {encoded}"));
+        }
+
         Some(Self {
-            url: format!("{scheme}://{authority}{target}"),
-            is_tls,
+            url: format!("{}://{authority}{target}", url.scheme()),
+            is_tls: url.scheme() == "https",
             host: HostName::new(authority).ok()?,
-            port: uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 }),
+            port: url.port_or_known_default()?,
             client: REMOTE_CLIENT.into(),
-            request: request.uri(target).header(HOST, authority).body(()).ok()?,
+            request: request.body(()).ok()?,
         })
     }
 
@@ -188,7 +194,34 @@ impl ExplainRequest {
         if self.has_port(snapshot, nearest) {
             Some(nearest)
         } else {
-            gateways.site_beside(nearest, self.is_tls, self.port)
+            self.site_beside(snapshot, nearest)
+        }
+    }
+
+    /// Returns the site that has the URL's port, at the same address as `other`.
+    pub fn site_beside(&self, snapshot: &Snapshot, other: SiteKey) -> Option<SiteKey> {
+        // This returns the shared site for any port that no Gateway has, even a closed one.
+        let site = snapshot
+            .gateways
+            .site_beside(other, self.is_tls, self.port)?;
+        let is_open = self.has_port(snapshot, site)
+            || self.has_wrong_scheme(snapshot, site)
+            || self.is_for_redirect_port(snapshot);
+        is_open.then_some(site)
+    }
+
+    /// Whether the URL uses `redirect-port`, a plain HTTP port that only redirects to HTTPS.
+    pub fn is_for_redirect_port(&self, snapshot: &Snapshot) -> bool {
+        !self.is_tls && snapshot.settings.redirect_port == Some(self.port)
+    }
+
+    /// Returns the port on which the gateway receives the request.
+    pub fn local_port(&self, snapshot: &Snapshot, site: SiteKey) -> u16 {
+        match (site, self.port) {
+            (SiteKey::Own(local), _) => local.port(),
+            (SiteKey::Https, 443) => snapshot.settings.https_port,
+            (SiteKey::Http, 80) => snapshot.settings.http_port,
+            (_, port) => port,
         }
     }
 
@@ -235,6 +268,11 @@ enum SiteMatch {
     Nothing,
 }
 
+/// Rejects a parameter without quoting its value, which can contain credentials.
+fn invalid(name: &str, expected: &str) -> ApiRejection {
+    ApiRejection::bad_request(format!("invalid {name}: expected {expected}"))
+}
+
 fn header(line: &str) -> Option<(HeaderName, HeaderValue)> {
     let (name, value) = line.split_once(':')?;
     Some((name.parse().ok()?, value.trim().as_bytes().try_into().ok()?))
@@ -258,6 +296,11 @@ mod tests {
                 "HTTP://user:password@shop.example:8080?a",
                 Some("http://shop.example:8080/?a"),
             ),
+            (
+                "shop.example:443?to=a@b.example",
+                Some("https://shop.example/?to=a@b.example"),
+            ),
+            ("shop.example/a/../b", Some("https://shop.example/b")),
             ("ftp://shop.example", None),
             ("/cart", None),
         ] {

@@ -5,6 +5,7 @@ mod backend;
 mod handshake;
 mod list;
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use http::StatusCode;
@@ -26,7 +27,7 @@ use serde::Serialize;
 
 use super::limits;
 use super::question::ExplainRequest;
-use crate::api::access::{describe_addresses, describe_rule};
+use crate::api::access::describe_rule;
 use crate::api::routes::condition_names;
 use crate::monitor::checks::HostChecks;
 use crate::monitor::health_report::{HealthReport, HostVerdict};
@@ -40,13 +41,34 @@ const NAMED_BACKENDS: usize = 16;
 #[derive(Serialize)]
 pub struct ExplainStep {
     stage: ExplainStage,
-    pub state: ServingState,
+    pub state: StepState,
     text: String,
     object: Option<String>,
     /// The certificate file that `object` stands for.
     #[serde(skip_serializing_if = "Option::is_none")]
     file: Option<String>,
     repair: Option<Instructions>,
+}
+
+/// The result of a step, ordered from worst to best.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum StepState {
+    Fails,
+    Degraded,
+    /// The step depends on credentials, which a dry run does not verify.
+    Unchecked,
+    Works,
+}
+
+impl From<ServingState> for StepState {
+    fn from(state: ServingState) -> Self {
+        match state {
+            ServingState::Fails => Self::Fails,
+            ServingState::Degraded => Self::Degraded,
+            ServingState::Works => Self::Works,
+        }
+    }
 }
 
 #[derive(Clone, Copy, Serialize)]
@@ -78,6 +100,8 @@ pub struct Steps<'a> {
     checks: HostChecks<'a>,
     /// The gateway does not read the requests, so there is no status.
     is_relayed: bool,
+    /// The addresses that access rules check. Behind a proxy, they come from a header.
+    addresses: Vec<IpAddr>,
 }
 
 impl<'a> Steps<'a> {
@@ -91,6 +115,7 @@ impl<'a> Steps<'a> {
         let checks = HostChecks::new(&survey.configuration, survey.at);
         Self {
             is_relayed: false,
+            addresses: Vec::new(),
             list: Vec::new(),
             host,
             status: None,
@@ -129,7 +154,22 @@ impl<'a> Steps<'a> {
 
         self.explain_blocked_challenge();
         self.is_relayed = routing.is_relayed;
+        self.addresses.clone_from(&routing.addresses);
         let status = self.explain_stages(routing);
+
+        // Whatever the response is, a wrong credential would get another one.
+        if self
+            .list
+            .iter()
+            .any(|step| step.state == StepState::Unchecked)
+            && let Some(response) = self.list.last_mut()
+        {
+            response.state = response.state.min(StepState::Unchecked);
+            response.text.insert_str(
+                0,
+                "The credentials were not checked. If they are accepted: ",
+            );
+        }
         if routing.is_relayed { None } else { status }
     }
 
@@ -147,7 +187,7 @@ impl<'a> Steps<'a> {
         let text = format!(
             "{url} redirects to itself. Limit the redirect to HTTP listeners with sectionName."
         );
-        self.add(ExplainStage::Response, ServingState::Fails, text);
+        self.add(ExplainStage::Response, StepState::Fails, text);
     }
 
     /// Explains why an ACME challenge is routed like any other request although the host has a
@@ -159,14 +199,9 @@ impl<'a> Steps<'a> {
 
         let subject = ReportSubject::Solvers(HostPattern::Exact(self.question.host.clone()));
         for diagnostic in self.survey.configuration.report.about(&subject) {
-            self.list.push(ExplainStep {
-                stage: ExplainStage::Route,
-                state: ServingState::Fails,
-                text: sentence(&diagnostic.message()),
-                object: diagnostic.object.as_ref().map(ToString::to_string),
-                file: None,
-                repair: None,
-            });
+            let text = sentence(&diagnostic.message());
+            let object = diagnostic.object.as_ref().map(ToString::to_string);
+            self.add(ExplainStage::Route, StepState::Fails, text).object = object;
         }
     }
 
@@ -187,10 +222,10 @@ impl<'a> Steps<'a> {
                 "Service {} has no ready endpoint. Check the solver pod.",
                 cluster.key
             );
-            self.add(ExplainStage::Backend, ServingState::Fails, text);
+            self.add(ExplainStage::Backend, StepState::Fails, text);
         }
         let failure = self.explain_backend(forwarding, &[]);
-        self.explain_backend_response(forwarding, failure, false)
+        self.explain_backend_response(forwarding, failure)
     }
 
     /// Describes the stages after the handshake, up to the first that ends the request. Returns the
@@ -239,16 +274,8 @@ impl<'a> Steps<'a> {
             .and_then(|admission| admission.refusal.as_ref());
         match (outcome, refusal) {
             (Ok(forwarding), None) => {
-                // A dry run cannot know whether the route's authentication or its external
-                // authorization filters would allow the request, so the last step says so.
-                let is_checked = admission
-                    .as_ref()
-                    .is_some_and(|admission| admission.authenticates)
-                    || route
-                        .as_ref()
-                        .is_some_and(|route| route.policy.auth_filters.is_some());
                 let failure = self.explain_forwarding(&shares, forwarding);
-                self.explain_backend_response(forwarding, failure, is_checked)
+                self.explain_backend_response(forwarding, failure)
             }
             (Ok(forwarding), Some(refusal)) => {
                 // The user still learns where the request would go if it were allowed.
@@ -271,9 +298,9 @@ impl<'a> Steps<'a> {
                 self.explain_defaults(first);
             }
             // The request is forwarded although no rule matches.
-            (None, None) => self.explain_no_route(ServingState::Degraded),
+            (None, None) => self.explain_no_route(StepState::Degraded),
             (None, Some(response)) if response.reason == Reason::NoRoute => {
-                self.explain_no_route(ServingState::Fails)
+                self.explain_no_route(StepState::Fails)
             }
             // The gateway responds before it looks for a rule, so there is no match to report.
             (None, Some(_)) => {}
@@ -298,16 +325,13 @@ impl<'a> Steps<'a> {
                 "The {} annotation closes all routes. portcullis problems says why.",
                 cause.name()
             );
-            self.add(ExplainStage::Access, ServingState::Fails, text);
+            self.add(ExplainStage::Access, StepState::Fails, text);
         } else if admission.is_some()
             || response.is_some_and(|response| response.reason == Reason::SourceDenied)
         {
             // The guards are only listed if the request has reached them, or their address rules
             // have denied it.
-            self.explain_access_rules(
-                &guards.policy,
-                admission.is_some_and(|admission| admission.authenticates),
-            );
+            self.explain_access_rules(&guards.policy, admission.unwrap_or(&Admission::default()));
         }
 
         // The steps that were just added come from the Gateway, not from a route.
@@ -398,7 +422,7 @@ impl<'a> Steps<'a> {
     }
 
     /// Explains why no rule matches: the host has no rules, has only other paths, or is unknown.
-    fn explain_no_route(&mut self, state: ServingState) {
+    fn explain_no_route(&mut self, state: StepState) {
         let ExplainRequest { host, request, .. } = self.question;
         let text = match self.verdict {
             Some(HostVerdict { host, .. }) if host.routes.is_empty() => {
@@ -449,7 +473,7 @@ impl<'a> Steps<'a> {
             return Some(status);
         }
 
-        self.explain_access_rules(policy, admission.authenticates);
+        self.explain_access_rules(policy, admission);
 
         // `served` is the health monitor's record of the route, which the checks for outages need.
         if let Some(served) = served {
@@ -473,7 +497,7 @@ impl<'a> Steps<'a> {
 
         // A refused request never reaches the filters, so their state does not matter.
         for filter in filters.unwrap_or_default() {
-            self.name_filter("rule", filter);
+            self.name_filter("rule", filter, StepState::Works);
         }
         None
     }
@@ -541,7 +565,7 @@ impl<'a> Steps<'a> {
         if self.is_relayed {
             self.add(
                 ExplainStage::Response,
-                ServingState::Fails,
+                StepState::Fails,
                 "The gateway closes the connection.",
             );
             return *status;
@@ -561,9 +585,9 @@ impl<'a> Steps<'a> {
             || *status == StatusCode::UNAUTHORIZED
             || *reason == Reason::FixedResponse;
         let state = if is_intended {
-            ServingState::Works
+            StepState::Works
         } else {
-            ServingState::Fails
+            StepState::Fails
         };
         let repair = reason
             .repair()
@@ -589,7 +613,7 @@ impl<'a> Steps<'a> {
         {
             self.add(
                 ExplainStage::Rewrite,
-                ServingState::Works,
+                StepState::Works,
                 format!("The backend gets {target}"),
             );
         }
@@ -597,25 +621,24 @@ impl<'a> Steps<'a> {
     }
 
     /// Adds the last step of a forwarded request. `failure` is the status if no endpoint would get
-    /// it, and `is_checked` says that it must authenticate first.
+    /// it.
     fn explain_backend_response(
         &mut self,
         forwarding: &Forwarding,
         failure: Option<StatusCode>,
-        is_checked: bool,
     ) -> Option<StatusCode> {
         if let Some(status) = failure {
             // A relayed connection has no request target, and gets no status.
             if forwarding.target.is_none() {
                 self.add(
                     ExplainStage::Response,
-                    ServingState::Fails,
+                    StepState::Fails,
                     "The gateway closes the connection.",
                 );
                 return None;
             }
             let text = format!("{status}, until the backend is repaired.");
-            self.add(ExplainStage::Response, ServingState::Fails, text);
+            self.add(ExplainStage::Response, StepState::Fails, text);
             return Some(status);
         }
 
@@ -624,13 +647,19 @@ impl<'a> Steps<'a> {
         let tls_fails = self
             .list
             .first()
-            .is_some_and(|tls| tls.state == ServingState::Fails);
+            .is_some_and(|tls| tls.state == StepState::Fails);
         if tls_fails {
             let text = "Only clients that ignore the certificate get as far as an endpoint.";
-            self.add(ExplainStage::Response, ServingState::Degraded, text);
+            self.add(ExplainStage::Response, StepState::Degraded, text);
         } else {
-            let text = describe_forwarding(forwarding, is_checked);
-            self.add(ExplainStage::Response, ServingState::Works, text);
+            let action = match forwarding.target {
+                None => "relays the connection",
+                Some(_) => "forwards the request",
+            };
+            let text = format!(
+                "The gateway {action} to an endpoint. Whether that responds was not tested."
+            );
+            self.add(ExplainStage::Response, StepState::Works, text);
         }
         None
     }
@@ -652,30 +681,22 @@ impl<'a> Steps<'a> {
         if length.is_none_or(|length| length <= limit) {
             // Safe methods usually have no body, so the limit is not worth a step.
             if !request.method().is_safe() {
-                self.add(ExplainStage::Access, ServingState::Works, text);
+                self.add(ExplainStage::Access, StepState::Works, text);
             }
             return None;
         }
-        self.add(ExplainStage::Access, ServingState::Fails, text);
+        self.add(ExplainStage::Access, StepState::Fails, text);
         Some(self.fail(Reason::BodyTooLarge))
     }
 
-    /// Lists what `policy` requires. `authenticates` says whether this client must present
-    /// credentials.
-    fn explain_access_rules(&mut self, policy: &RoutePolicy, authenticates: bool) {
+    /// Lists what `policy` requires of this client.
+    fn explain_access_rules(&mut self, policy: &RoutePolicy, admission: &Admission) {
+        let authenticates = admission.authenticates;
         if authenticates && policy.satisfy == Satisfy::Any {
             self.add_rule("One way to authenticate is enough (satisfy: any).");
         }
         if let Some(sources) = &policy.sources {
-            let client = self.question.client;
-            let rule = describe_addresses(sources);
-            if sources.admit(client) {
-                self.add_rule(format!("The address {client} is allowed. {rule}"));
-            } else if authenticates {
-                // With `satisfy: any`, credentials can still allow the client. Otherwise the denial
-                // is reported as the response.
-                self.add_rule(format!("The address {client} alone is not allowed. {rule}"));
-            }
+            self.explain_address_list(sources, authenticates);
         }
         if policy.limits.is_some() {
             self.add_rule("The client must be within its rate and connection limits.");
@@ -684,16 +705,26 @@ impl<'a> Steps<'a> {
         if !authenticates {
             return;
         }
+
+        let state = if admission.is_unchecked {
+            StepState::Unchecked
+        } else {
+            StepState::Works
+        };
         for rule in policy.authentication.rules() {
             let (more, object) = match rule {
                 AuthRule::ApiKey(auth) => (
                     format!(" The backend gets its name in {}.", auth.name_field),
                     Some(format!("Secret {}", auth.secret)),
                 ),
+                AuthRule::Password(auth) if auth.digest_realm.is_some() => {
+                    (" Only digest authentication is accepted.".into(), None)
+                }
                 AuthRule::Oidc(_) => (" Browsers are redirected to it.".into(), None),
                 _ => (String::new(), None),
             };
-            self.add_about(ExplainStage::Access, describe_rule(rule) + &more, object);
+            let text = describe_rule(rule) + &more;
+            self.add(ExplainStage::Access, state, text).object = object;
         }
     }
 
@@ -710,13 +741,10 @@ impl<'a> Steps<'a> {
         self.add_problem(ExplainStage::Access, outage);
     }
 
-    fn name_filter(&mut self, owner: &str, filter: &AuthService<RoutePolicy>) {
+    fn name_filter(&mut self, owner: &str, filter: &AuthService<RoutePolicy>, state: StepState) {
         let text = format!("The ExternalAuth filter of the {owner} must allow the request.");
-        self.add_about(
-            ExplainStage::Access,
-            text,
-            Some(format!("Service {}", filter.cluster)),
-        );
+        let service = Some(format!("Service {}", filter.cluster));
+        self.add(ExplainStage::Access, state, text).object = service;
     }
 
     /// Describes the `ExternalAuth` filters that the request reaches. Returns the status if one has
@@ -727,18 +755,18 @@ impl<'a> Steps<'a> {
         filters: Option<&[AuthService<RoutePolicy>]>,
     ) -> Option<StatusCode> {
         for filter in filters? {
-            self.name_filter(owner, filter);
-
             let cluster = &filter.cluster;
             let known = self.survey.configuration.snapshot.clusters.get(cluster);
             if known.is_none_or(|cluster| cluster.endpoints.is_empty()) {
+                self.name_filter(owner, filter, StepState::Works);
                 self.add(
                     ExplainStage::Access,
-                    ServingState::Fails,
+                    StepState::Fails,
                     format!("Service {cluster} has no ready endpoint."),
                 );
                 return Some(self.fail(Reason::AuthFilterUnavailable));
             }
+            self.name_filter(owner, filter, StepState::Unchecked);
         }
         None
     }
@@ -761,15 +789,4 @@ fn describe_share(served: &ServedRoute, clusters: &ClusterMap) -> String {
         }
         _ => format!("{weight} to {backend}"),
     }
-}
-
-/// Returns the text of the last step. A dry run cannot know whether credentials are accepted, or
-/// what the endpoint does.
-fn describe_forwarding(forwarding: &Forwarding, is_checked: bool) -> String {
-    let step = match forwarding.target {
-        None => "The gateway relays the connection",
-        Some(_) if is_checked => "If the client is accepted, the gateway forwards the request",
-        Some(_) => "The gateway forwards the request",
-    };
-    format!("{step} to an endpoint. Whether that responds was not tested.")
 }

@@ -10,9 +10,9 @@ use portcullis_certs::map::ServedCertificate;
 use portcullis_compile::tls::certificates::can_be_file;
 use portcullis_tls::accept::HandshakeError;
 
-use super::{ExplainStage, ExplainStep, Steps};
+use super::{ExplainStage, StepState, Steps};
 use crate::monitor::checks::certificates::TlsState;
-use crate::monitor::problem::{ServingProblem, ServingState, date};
+use crate::monitor::problem::{ServingProblem, date};
 
 impl Steps<'_> {
     pub fn explain_closed_port(&mut self) {
@@ -22,10 +22,11 @@ impl Steps<'_> {
             "HTTP"
         };
         let text = format!(
-            "The Gateway of {} has no {protocol} listener on port {}.",
-            self.question.host, self.question.port
+            "Nothing listens for {protocol} on port {} for {}. If a load balancer maps that port, \
+             explain the URL with the gateway's own port.",
+            self.question.port, self.question.host
         );
-        self.add(ExplainStage::Response, ServingState::Fails, text);
+        self.add(ExplainStage::Response, StepState::Fails, text);
     }
 
     /// Describes a URL whose port expects the other scheme. Returns the status, if the client gets
@@ -46,7 +47,7 @@ impl Steps<'_> {
         };
         self.add(
             ExplainStage::Response,
-            ServingState::Fails,
+            StepState::Fails,
             format!("{cause}. Use https://{host}:{}/.", settings.https_port),
         );
         status
@@ -66,7 +67,7 @@ impl Steps<'_> {
             _ => {
                 self.add(
                     ExplainStage::Tls,
-                    ServingState::Fails,
+                    StepState::Fails,
                     format!("The gateway has no route for {name}."),
                 );
                 self.explain_issuance(&name);
@@ -74,7 +75,7 @@ impl Steps<'_> {
         }
         self.add(
             ExplainStage::Response,
-            ServingState::Fails,
+            StepState::Fails,
             "The gateway rejects the TLS handshake.",
         );
     }
@@ -85,7 +86,7 @@ impl Steps<'_> {
             if self.question.is_tls {
                 self.add(
                     ExplainStage::Tls,
-                    ServingState::Works,
+                    StepState::Works,
                     "The backend terminates TLS (passthrough).",
                 );
             }
@@ -124,11 +125,10 @@ impl Steps<'_> {
         match tls.problem {
             // Without a verdict, no route has this host. That is the cause, so the certificate
             // needs no fix.
-            Some(problem) if self.verdict.is_none() => self.add(
-                ExplainStage::Tls,
-                problem.state,
-                format!("{}.", problem.symptom),
-            ),
+            Some(problem) if self.verdict.is_none() => {
+                let text = format!("{}.", problem.symptom);
+                self.add(ExplainStage::Tls, problem.state.into(), text);
+            }
             Some(problem) => {
                 let message = format!("{}. {}", problem.symptom, problem.message);
                 return self.add_certificate_problem(&name, ServingProblem { message, ..problem });
@@ -149,14 +149,9 @@ impl Steps<'_> {
 
                 let secret = certificate.secret.as_ref();
                 let files = &self.survey.configuration.inventory.files;
-                self.list.push(ExplainStep {
-                    stage: ExplainStage::Tls,
-                    state: ServingState::Works,
-                    text,
-                    object: secret.map(|secret| secret.as_source()),
-                    file: secret.and_then(|secret| files.path_of(secret)),
-                    repair: None,
-                });
+                let step = self.add(ExplainStage::Tls, StepState::Works, text);
+                step.object = secret.map(|secret| secret.as_source());
+                step.file = secret.and_then(|secret| files.path_of(secret));
             }
         }
         self.explain_issuance(&name);
@@ -167,7 +162,7 @@ impl Steps<'_> {
         if allowed != SuiteSet::ALL {
             self.add(
                 ExplainStage::Tls,
-                ServingState::Works,
+                StepState::Works,
                 format!("Clients need {allowed}."),
             );
         }
@@ -181,7 +176,7 @@ impl Steps<'_> {
             .retain(|step| !matches!(step.stage, ExplainStage::Response));
         self.add(
             ExplainStage::Response,
-            ServingState::Works,
+            StepState::Works,
             "None. The TLS handshake fails without a client certificate.",
         );
     }

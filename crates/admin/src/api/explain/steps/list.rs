@@ -1,54 +1,43 @@
 //! Helpers that add a step to the list.
 
-use super::{ExplainStage, ExplainStep, Steps};
-use crate::monitor::problem::{ServingProblem, ServingState};
+use super::{ExplainStage, ExplainStep, StepState, Steps};
+use crate::monitor::problem::ServingProblem;
 
 impl Steps<'_> {
+    /// Adds a step, and returns it so that the caller can name its object.
     pub(super) fn add(
         &mut self,
         stage: ExplainStage,
-        state: ServingState,
+        state: StepState,
         text: impl Into<String>,
-    ) {
-        self.list.push(ExplainStep {
+    ) -> &mut ExplainStep {
+        self.list.push_mut(ExplainStep {
             stage,
             state,
             text: text.into(),
             object: None,
             file: None,
             repair: None,
-        });
+        })
     }
 
     pub(super) fn add_rule(&mut self, text: impl Into<String>) {
-        self.add(ExplainStage::Access, ServingState::Works, text);
+        self.add(ExplainStage::Access, StepState::Works, text);
     }
 
     pub(super) fn add_about(&mut self, stage: ExplainStage, text: String, object: Option<String>) {
-        self.list.push(ExplainStep {
-            stage,
-            state: ServingState::Works,
-            text,
-            object,
-            file: None,
-            repair: None,
-        });
+        self.add(stage, StepState::Works, text).object = object;
     }
 
     pub(super) fn add_problem(&mut self, stage: ExplainStage, problem: Option<ServingProblem>) {
+        let Some(problem) = problem else { return };
+
         let files = &self.survey.configuration.inventory.files;
-        self.list.extend(problem.map(|problem| {
-            ExplainStep {
-                stage,
-                state: problem.state,
-                text: problem.message,
-                object: problem.object.as_ref().map(ToString::to_string),
-                file: problem
-                    .object
-                    .as_ref()
-                    .and_then(|object| files.path_of_object(object)),
-                repair: Some(problem.repair),
-            }
-        }));
+        let step = self.add(stage, problem.state.into(), problem.message);
+        step.repair = Some(problem.repair);
+        if let Some(object) = &problem.object {
+            step.object = Some(object.to_string());
+            step.file = files.path_of_object(object);
+        }
     }
 }
