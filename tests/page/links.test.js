@@ -43,6 +43,11 @@ writeApplication("moved", ["moved.example.com"], {
 writeApplication("office", ["office.example.com"], {
   "nginx.ingress.kubernetes.io/allowlist-source-range": "10.0.0.0/8",
 });
+writeApplication("staff", ["staff.example.com"], {
+  "portcullis.dev/auth-type": "basic",
+  "portcullis.dev/auth-secret": "tls",
+});
+gateway.write("users", [secret("staff", { auth: "ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=" })]);
 const teams = secret("teams", authority.issue("*.teams.example.org", 60 * DAY));
 gateway.write("teams", [ingress("teams", numbered(3, "team-#.teams.example.org")), teams, ...service("teams", [port])]);
 const api = JSON.parse(JSON.stringify(httpRoute("api", "api.example.org")));
@@ -54,6 +59,7 @@ const { browser, page, faults } = await openPage(gateway.url);
 /** @type {string[]} */
 const visited = [];
 page.on("framenavigated", (frame) => visited.push(frame.url()));
+page.on("request", (request) => visited.push(request.url()));
 
 afterEach(() => assert.deepEqual(faults.splice(0), []));
 after(async () => {
@@ -73,7 +79,7 @@ const certificateRow = (name) => page.locator(".certificates tr", { has: page.lo
 
 test("the row of a certificate counts and opens its hosts", async () => {
   for (const [name, count, heading] of [
-    ["*.example.com", "16", /^Hosts with certificate \S+ 16$/],
+    ["*.example.com", "17", /^Hosts with certificate \S+ 17$/],
     ["*.teams.example.org", "3\nand all other names", /^Hosts with certificate \S+ 3$/],
     ["api.example.org", "1", /^api\.example\.org$/],
     ["acme.customers.example.org", "1", /^\*\.customers\.example\.org$/],
@@ -161,7 +167,7 @@ test("an explanation uses the method and headers, and credentials stay out of th
   await page.getByLabel("URL", { exact: true }).fill("https://ann:hunter2@api.example.org/");
   await page.getByLabel("Method").fill("post");
   await page.keyboard.press("Enter");
-  await shows(page, "section", "sends POST without credentials", "404");
+  await shows(page, "section", "sends POST without cookies", "404");
 
   // The digit and the letter are also shortcuts.
   await page.getByLabel("Headers").pressSequentially("Cookie: b=2\nX-Key: sesame");
@@ -177,6 +183,83 @@ test("an explanation uses the method and headers, and credentials stay out of th
     await assertAccessible(page);
     await screenshot(page, name, true);
   }
+});
+
+test("credentials are not checked, and reach no URL", async () => {
+  visited.length = 0;
+  for (const pasted of [
+    "https://ann:secret@staff.example.com/",
+    "https://ann:wrong-secret@staff.example.com?access_token=secret#id_token=secret",
+    "ann:secret@staff.example.com",
+  ]) {
+    await visit("");
+    await page.fill("#search", pasted);
+    await shows(page, ".explained li:has(.unchecked)", "credentials were not checked");
+    await page.keyboard.press("Enter");
+    await shows(page, "h1", /^staff\.example\.com$/);
+    await page.getByLabel("Method").fill("post");
+    await page.keyboard.press("Enter");
+    await shows(page, "section", "sends POST", "credentials were not checked");
+    assert.doesNotMatch(await page.innerText(".explained"), /\b401\b/);
+    assert.equal(await page.locator(".explained li:has(.works)", { hasText: /password|forwards/ }).count(), 0);
+  }
+  await assertAccessible(page);
+  await screenshot(page, "unchecked", true);
+
+  await page.getByLabel("Headers").fill("X-Key secret");
+  await page.getByRole("button", { name: "Explain" }).click();
+  await shows(page, ".empty", /^invalid header: expected NAME: VALUE\s*$/);
+  await page.getByLabel("URL", { exact: true }).fill("https://ann:secret/secret@staff.example.com/");
+  await page.keyboard.press("Enter");
+  await shows(page, ".empty", /^invalid url: expected/);
+
+  // Until the `@`, these digits could be a port.
+  await visit("");
+  await page.locator("#search").pressSequentially("https://ann:90817263@staff.example.com", { delay: 200 });
+  await shows(page, ".explained", "credentials were not checked");
+  assert.doesNotMatch(visited.join("\n"), /secret|ann%3A/);
+});
+
+test("an @ in the query is not the end of a password", async () => {
+  await visit("");
+  await page.fill("#search", "https://app-3.example.com?email=a@example.com");
+  await shows(page, ".explained", "The rule for app-3.example.com/");
+});
+
+test("a URL that ends in its port gets a new answer", async () => {
+  await visit("");
+  await page.fill("#search", `https://app-3.example.com:${gateway.ports.https}`);
+  await shows(page, ".explained", "The rule for app-3.example.com/");
+  await page.keyboard.press("Backspace");
+  await shows(page, ".explained", "Nothing listens for HTTPS on port");
+});
+
+test("headers stay with their URL", async () => {
+  await visit("host/app-1.example.com");
+  await page.getByLabel("Headers").fill("Host: app-1.example.com");
+  await page.getByRole("button", { name: "Explain" }).click();
+  await shows(page, "section", "with 1 header");
+
+  await page.goto(`${gateway.url}#/host/team-1.teams.example.org`);
+  await shows(page, ".explained", "The rule for team-1.teams.example.org/");
+  assert.equal(await page.getByLabel("Headers").inputValue(), "");
+
+  await page.fill("#search", "https://app-1.example.com/");
+  await shows(page, "h2", "What happens to this URL");
+  await page.getByLabel("Headers").fill("Host: app-1.example.com");
+  await page.getByRole("button", { name: "Explain" }).click();
+  await shows(page, "section", "with 1 header");
+  await page.fill("#search", "https://app-2.example.com/");
+  await shows(page, ".explained", "The rule for app-2.example.com/");
+  assert.equal(await page.getByLabel("Headers").inputValue(), "");
+});
+
+test("Esc in the form keeps the page and the text", async () => {
+  await visit("host/app-1.example.com");
+  await page.getByLabel("Method").fill("put");
+  await page.keyboard.press("Escape");
+  assert.equal(await page.evaluate(() => location.hash), "#/host/app-1.example.com");
+  assert.equal(await page.getByLabel("Method").inputValue(), "put");
 });
 
 test("a change leads to the history of a removed host", async () => {

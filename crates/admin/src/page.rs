@@ -23,6 +23,7 @@ const FILES: &[(&str, &str)] = files![
     "place.js",
     "search.js",
     "status.js",
+    "typed.js",
     "parts/certificates.js",
     "parts/changes.js",
     "parts/charts.js",

@@ -8,7 +8,7 @@ use http::header::{
     ALLOW, CACHE_CONTROL, CONNECTION, CONTENT_SECURITY_POLICY, HOST, HeaderName, HeaderValue,
     REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS, X_FRAME_OPTIONS,
 };
-use http::{HeaderMap, Method, Request, Response, StatusCode, Uri, Version};
+use http::{HeaderMap, Method, Request, Response, StatusCode, Version};
 use hyper::body::Incoming;
 use portcullis_base::clock::{Timestamp, now};
 use portcullis_base::names::canonical_host;
@@ -27,6 +27,9 @@ use super::api::{
 use super::scrape::{AdminBody, full_body, scrape};
 use super::{AdminState, metrics, page, response};
 
+/// Replaces the query string. A proxy in front of the admin port logs URLs, so the page sends
+/// credentials in this header.
+const QUERY: HeaderName = HeaderName::from_static("portcullis-query");
 const CONNECTIONS: usize = 64;
 /// The limit on requests that are rendering or waiting to render. The remaining connections are
 /// left for probes.
@@ -169,9 +172,13 @@ impl Admin {
     /// Checks access and builds the response. hyper omits the body for HEAD requests.
     async fn answer(&self, request: &Request<Incoming>, peer: RequestOrigin) -> AdminResponse {
         let settings = self.state.shared.load().settings.clone();
+        let query = match request.headers().get(QUERY) {
+            Some(value) => value.to_str().ok(),
+            None => request.uri().query(),
+        };
         let mut answer = match check_access(request, peer, &settings) {
             Some(refusal) => refusal,
-            None => self.resource(request.uri()).await,
+            None => self.resource(request.uri().path(), query).await,
         };
 
         add_security_headers(answer.headers_mut());
@@ -189,8 +196,8 @@ impl Admin {
     }
 
     /// Responds to a permitted request by its path: probes, metrics, the API or the status page.
-    async fn resource(&self, uri: &Uri) -> AdminResponse {
-        match uri.path() {
+    async fn resource(&self, path: &str, query: Option<&str>) -> AdminResponse {
+        match path {
             "/healthz" if self.state.view().is_stalled => {
                 text(StatusCode::INTERNAL_SERVER_ERROR, "the control loop hangs")
             }
@@ -205,9 +212,9 @@ impl Admin {
             },
             "/" => page(),
             "/metrics" => self.metrics().await,
-            path => {
+            _ => {
                 if let Some((_, render)) = API.iter().find(|(known, _)| *known == path) {
-                    let query = Query::new(uri.query().unwrap_or_default());
+                    let query = Query::new(query.unwrap_or_default());
                     self.json(*render, query).await
                 } else if let Some((content_type, file)) = page::file(path) {
                     response(StatusCode::OK, content_type, full_body(file))
@@ -512,19 +519,19 @@ mod tests {
             turn: Arc::default(),
             rendering,
         };
-        let [list, probe] = ["/api/v1/hosts", "/healthz"].map(Uri::from_static);
+        let [list, probe] = ["/api/v1/hosts", "/healthz"];
         let turn = admin.turn.lock().await;
         let mut waiting: Vec<_> = (0..MAX_RENDERING)
-            .map(|_| Box::pin(admin.resource(&list)))
+            .map(|_| Box::pin(admin.resource(list, None)))
             .collect();
         assert!(
             waiting
                 .iter_mut()
                 .all(|request| request.now_or_never().is_none())
         );
-        let status = |uri| admin.resource(uri).now_or_never().unwrap().status();
+        let status = |path| admin.resource(path, None).now_or_never().unwrap().status();
         assert_eq!(
-            [status(&probe), status(&list)],
+            [status(probe), status(list)],
             [StatusCode::OK, StatusCode::SERVICE_UNAVAILABLE]
         );
         drop(turn);

@@ -19,7 +19,11 @@ export class Rejection extends Error {}
  * @returns {Promise<Answers[Path]>}
  */
 export async function read(path, query = {}) {
-  const response = await fetch(`api/v1/${path}${queryString(query)}`, { signal: AbortSignal.timeout(TIMEOUT_MS) });
+  const options = { signal: AbortSignal.timeout(TIMEOUT_MS) };
+  // A request to explain can hold credentials, and a proxy in front of the admin port logs URLs.
+  const response = await (path === "explain"
+    ? fetch("api/v1/explain", { ...options, headers: { "Portcullis-Query": queryString(query).slice(1) } })
+    : fetch(`api/v1/${path}${queryString(query)}`, options));
   if (response.ok) return JSON.parse(await response.text(), reviveProse);
   if (
     [400, 404].includes(response.status) ||

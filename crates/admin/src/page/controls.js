@@ -62,7 +62,8 @@ function goBack() {
 /** @param {KeyboardEvent} event */
 function actionOf({ key, target, ctrlKey, metaKey, altKey }) {
   if (ctrlKey || metaKey || altKey || help.open || !(target instanceof HTMLElement)) return undefined;
-  if (key === "Escape") return goBack;
+  // Leaving the view would discard what the user has typed into the form.
+  if (key === "Escape") return target.closest("#explain") ? undefined : goBack;
   if (target === search && key === "Enter") return openBestResult;
   if (target === search && key === "ArrowDown") return () => showsResults() && moveRow(1);
   if (target.dataset.row && key === "ArrowDown") return () => moveRow(1);

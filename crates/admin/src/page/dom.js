@@ -34,6 +34,8 @@ export function patch(old, next) {
     if (old.data !== next.data) old.data = next.data;
   } else if (old instanceof Element && next instanceof Element && old.tagName === next.tagName && old.id === next.id) {
     patchAttributes(old, next);
+    // Once the user has edited a text area, it ignores changes of its children.
+    if (old instanceof HTMLTextAreaElement && old.textContent !== next.textContent) old.value = next.textContent;
     const before = [...old.childNodes];
     const after = [...next.childNodes];
     after.forEach((child, index) => (before[index] ? patch(before[index], child) : old.append(child)));

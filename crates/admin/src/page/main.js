@@ -10,6 +10,7 @@ import { listenForQuestions } from "./parts/explain.js";
 import { hostLink, link, place } from "./place.js";
 import { listenForSearch, search } from "./search.js";
 import { showOutage, showStatus } from "./status.js";
+import { recall } from "./typed.js";
 import { gatewayView, startingView } from "./views/gateway.js";
 import { home } from "./views/home.js";
 import { hostView } from "./views/host.js";
@@ -93,6 +94,8 @@ function showView(here, content) {
   if (shown && (shown.view !== here.view || shown.name !== here.name || shown.query.offset !== here.query.offset)) {
     const origin = row(hostLink(shown.name));
     scrollTo(0, 0);
+    // Unsent text in the form belongs to the previous view.
+    main.querySelector("form")?.reset();
     if (document.activeElement !== search) (origin ?? main).focus({ preventScroll: !origin });
   } else if (focused && document.activeElement?.getAttribute("href") !== focused) {
     // Rows have moved: the focus stays with the host, not with the position.
@@ -102,12 +105,12 @@ function showView(here, content) {
 
   const current = tabs.find((tab) => tab.hash === link(here.view)) ?? tabs[0];
   for (const tab of tabs) tab.ariaCurrent = tab === current ? "page" : null;
-  if (document.activeElement !== search) search.value = here.query.q ?? "";
+  if (document.activeElement !== search) search.value = recall(here.query.q ?? "").url;
 }
 
 listenForControls();
 listenForCursor();
-listenForQuestions(refresh);
+listenForQuestions();
 listenForSearch();
 addEventListener("hashchange", refresh);
 document.addEventListener("visibilitychange", () => document.hidden || refresh());

@@ -25,7 +25,11 @@ export const link = (path, query = {}) => `#/${path}${queryString(query)}`;
 export const hostLink = (host, query) => link(`host/${host}`, query);
 
 /**
- * Removes a typed URL's user name and password, which must not reach the page's own URL or the browser's history.
- * @param {string} url
+ * Shows a view, or refreshes it if it is the current one.
+ * @param {string} target
  */
-export const withoutCredentials = (url) => url.trim().replace(/^(?:(\w+:\/\/)[^/]*|[^/:]*:[^/]*)@/, "$1");
+export function go(target, { replace = false } = {}) {
+  if (target === location.hash) dispatchEvent(new HashChangeEvent("hashchange"));
+  else if (replace) location.replace(target);
+  else location.hash = target;
+}

@@ -2,20 +2,19 @@
 
 import { read } from "./api.js";
 import { byId } from "./dom.js";
-import { hostLink, link, place, withoutCredentials } from "./place.js";
+import { go, hostLink, link, place } from "./place.js";
+import { recall, remember } from "./typed.js";
 
 const TYPING_MS = 150;
-/** A scheme, or a name with a dot before a slash; `shop/web` is the name of an object. */
-export const LOOKS_LIKE_URL = /^(https?:\/\/|[^\s/]+\.[^\s/]+\/)/i;
-/** Until the path starts, the text after a colon can be part of a password. */
-const MAY_END_IN_PASSWORD = /^\s*\w+:\/\/[^/]*:[^/]*$/;
+/** A scheme, a name with a dot before a slash, or a password. `shop/web` is the name of an object. */
+export const LOOKS_LIKE_URL = /^(\w+:\/\/|[^\s/]+\.[^\s/]+\/|[^\s/]*:[^\s/]*@)/;
 
 export const search = /** @type {HTMLInputElement} */ (byId("search"));
 
 let typing = 0;
 
 /** Whether the rows on the page belong to the text in the field. */
-export const showsResults = () => byId("main").dataset.search === withoutCredentials(search.value);
+export const showsResults = () => recall(byId("main").dataset.search ?? "").url === search.value.trim();
 
 export function clearSearch() {
   clearTimeout(typing);
@@ -23,18 +22,19 @@ export function clearSearch() {
   search.blur();
 }
 
-function find() {
+/** @param {boolean} isComplete whether the user has pasted or confirmed the text */
+function find(isComplete) {
   clearTimeout(typing);
   const { q, sort, client, method } = place().query;
-  const target = link("", { q: withoutCredentials(search.value), sort, client, method });
+  const text = search.value.trim();
+  const wanted = LOOKS_LIKE_URL.test(text) ? remember(text, [], { isComplete }) : text;
   // One entry in the browser's history for a search, not one for each letter.
-  if (q) location.replace(target);
-  else location.hash = target;
+  go(link("", { q: wanted, sort, client, method }), { replace: Boolean(q) });
 }
 
 /** Asks the gateway, because the rows on the page can still be those of an earlier text. */
 export async function openBestResult() {
-  find();
+  find(true);
   const [text, results] = [search.value, location.hash];
   // After an error the results stay, and their refresh reports it.
   const target = await bestResult(place().query).catch(() => null);
@@ -56,8 +56,9 @@ async function bestResult({ q, sort, client, method }) {
 }
 
 export function listenForSearch() {
-  search.addEventListener("input", () => {
+  search.addEventListener("input", (event) => {
     clearTimeout(typing);
-    if (!MAY_END_IN_PASSWORD.test(search.value)) typing = window.setTimeout(find, TYPING_MS);
+    const isPasted = event instanceof InputEvent && event.data === search.value;
+    typing = window.setTimeout(() => find(isPasted), TYPING_MS);
   });
 }

@@ -3,6 +3,7 @@
 /** RFC 3339, in UTC. */
 type Time = string;
 type State = "fails" | "degraded" | "works";
+type StepState = State | "unchecked";
 type Query = Record<string, string | string[] | number | boolean | null | undefined>;
 
 /** Content of an element. Strings become text; `false` and missing values are left out. */
@@ -236,7 +237,15 @@ interface Explanation {
   url: string;
   client: string;
   host: string | null;
-  steps: { stage: string; state: State; text: string; object: string | null; file?: string; repair: Repair | null }[];
+  mapped_port: number | null;
+  steps: {
+    stage: string;
+    state: StepState;
+    text: string;
+    object: string | null;
+    file?: string;
+    repair: Repair | null;
+  }[];
 }
 
 interface Status {

@@ -13,12 +13,13 @@ export const TONES = { fails: "bad", degraded: "warn", works: "" };
 const SHAPES = {
   fails: "M4 1h6l3 3v6l-3 3H4l-3-3V4zM4.6 4.6l4.8 4.8M9.4 4.6L4.6 9.4",
   degraded: "M7 1.5l6 11H1zM7 5.5v3.2M7 10.4v.3",
+  unchecked: "M4.4 4.6a2.6 2.6 0 1 1 3.8 2.3C7.4 7.3 7 7.8 7 8.8M7 11.6v.3",
   works: "M3.5 7.4l2.4 2.4 4.8-5.2",
 };
 
 /**
  * Shape and label repeat what the color says.
- * @param {State} state
+ * @param {StepState} state
  */
 export function mark(state) {
   const shape = h("path", { d: SHAPES[state] });

@@ -3,30 +3,34 @@
 import { Rejection, read, rejection } from "../api.js";
 import { byId, h } from "../dom.js";
 import { plural } from "../format.js";
-import { hostLink, link, place, withoutCredentials } from "../place.js";
+import { go, hostLink, link, place } from "../place.js";
+import { recall, remember } from "../typed.js";
 import { code, empty, faint, mark } from "./common.js";
 import { repairBox } from "./problems.js";
 
-/** Headers can hold credentials, so they stay out of the page's URL. */
-let headers = /** @type {string[]} */ ([]);
-
 /**
- * @param {string} url
+ * @param {string} publicUrl
  * @param {Place["query"]} query
  * @param {Problem[]} [shown] their repairs are on the page already
  */
-export async function explain(url, { client = "", method = "" }, shown = []) {
+export async function explain(publicUrl, { client = "", method = "" }, shown = []) {
+  const { url, headers } = recall(publicUrl);
   const answer = await read("explain", { url, client, method, header: headers }).catch(rejection);
-  const form = requestForm(url, client, method);
+  const form = requestForm(url, client, method, headers);
   if (answer instanceof Rejection) return { host: null, content: [form, empty(answer.message)] };
 
-  const sent = headers.length > 0 ? `with ${plural(headers.length, "header")}` : "without credentials or cookies";
-  const assumed = faint(`Assumes that the client at `, code(answer.client), ` sends ${method || "GET"} ${sent}.`);
+  const sent = headers.length > 0 ? `with ${plural(headers.length, "header")}` : "without cookies or other headers";
+  const port = answer.mapped_port ? `, and that the URL's port leads to the gateway's port ${answer.mapped_port}` : "";
+  const assumed = faint(
+    `Assumes that the client at `,
+    code(answer.client),
+    ` sends ${method || "GET"} ${sent}${port}.`,
+  );
   return { host: answer.host, content: [form, assumed, steps(answer, shown)] };
 }
 
-/** @type {(url: string, client: string, method: string) => Element} */
-function requestForm(url, client, method) {
+/** @type {(url: string, client: string, method: string, headers: string[]) => Element} */
+function requestForm(url, client, method, headers) {
   /** @type {(title: string, control: Element) => Element} */
   const field = (title, control) => h("label", {}, h("span", { class: "faint" }, title), control);
   const example = "Name: value, one per line";
@@ -53,20 +57,16 @@ function steps(explanation, shown) {
   return h("ol", { class: "explained", "aria-label": `What happens to ${explanation.url}` }, items);
 }
 
-/** @param {() => void} refresh for a change of the headers alone, which leaves the page's URL as it is */
-export function listenForQuestions(refresh) {
+export function listenForQuestions() {
   byId("main").addEventListener("submit", (event) => {
     event.preventDefault();
     const form = new FormData(/** @type {HTMLFormElement} */ (event.target));
     /** @param {string} name */
     const value = (name) => String(form.get(name)).trim();
 
-    headers = value("headers").match(/\S.*/g) ?? [];
-    const url = withoutCredentials(value("url"));
+    const url = remember(value("url"), value("headers").match(/\S.*/g) ?? []);
     const request = { client: value("client"), method: value("verb").toUpperCase() };
     const { name } = place();
-    const target = name ? hostLink(name, { url, ...request }) : link("", { q: url, ...request });
-    if (target === location.hash) refresh();
-    else location.hash = target;
+    go(name ? hostLink(name, { url, ...request }) : link("", { q: url, ...request }));
   });
 }
