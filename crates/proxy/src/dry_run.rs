@@ -284,6 +284,7 @@ fn relay(
     Routing {
         is_relayed: true,
         is_for_solver: false,
+        addresses: vec![client],
         of_gateway: None,
         covering: None,
         listener_filters: None,

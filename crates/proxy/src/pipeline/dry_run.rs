@@ -2,6 +2,7 @@
 
 pub mod passage;
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use http::header::LOCATION;
@@ -32,6 +33,9 @@ pub struct Routing {
     pub is_relayed: bool,
     /// Whether `route` belongs to a cert-manager solver, to which no guard applies.
     pub is_for_solver: bool,
+    /// The addresses that access rules check: the client's, or those that a proxy forwards. Empty
+    /// if the request is malformed.
+    pub addresses: Vec<IpAddr>,
     /// Set if the Gateway has guards, and the request gets past its address rules and fail-closed
     /// rules.
     pub of_gateway: Option<Admission>,
@@ -50,6 +54,7 @@ pub struct Routing {
 #[derive(Default)]
 struct Admissions {
     host: Option<Arc<HostConfig>>,
+    addresses: Vec<IpAddr>,
     gateway: Option<Admission>,
     covering: Option<(Arc<Route>, Option<Admission>)>,
     route: Option<Admission>,
@@ -62,6 +67,8 @@ pub struct Admission {
     pub authenticates: bool,
     /// The identity providers without whose documents the response is 503.
     pub providers: Vec<Arc<IdentityProvider>>,
+    /// Whether the result assumes that a credential is valid, or that `auth-url` allows it.
+    pub is_unchecked: bool,
     /// Set if the request lacks credentials. Any that it has count as valid.
     pub refusal: Option<LocalResponse>,
 }
@@ -125,6 +132,7 @@ impl ClientConnection {
         Routing {
             is_relayed: false,
             is_for_solver: context.plan.is_for_solver,
+            addresses: admissions.addresses,
             of_gateway: admissions.gateway,
             covering: admissions.covering,
             listener_filters,
@@ -165,6 +173,7 @@ impl ClientConnection {
             request.exempt_from_address_rules();
             admissions.host = route::host_of(&request);
         }
+        admissions.addresses = request.visitor().address.iter().collect();
 
         let matched = loop {
             match route::select(&mut request, context)? {
@@ -247,8 +256,13 @@ fn simulate_access(
         ..Admission::default()
     });
     if authenticates {
-        let outcome =
-            access::rehearsal::authenticate(request, matched, context, &mut admission.providers);
+        let outcome = access::rehearsal::authenticate(
+            request,
+            matched,
+            context,
+            &mut admission.providers,
+            &mut admission.is_unchecked,
+        );
         admission.refusal = outcome.err().map(LocalResponse::from);
     }
     Ok(())
