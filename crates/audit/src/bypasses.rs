@@ -320,7 +320,7 @@ impl BypassSearch<'_> {
             return None;
         }
 
-        let guard = lost_guard(host, rule, visit, Check::identifies)?;
+        let guard = lost_guard(host, rule, visit, |check| check.identifies())?;
         let winner = format!("on another listener, {}", self.rule(winner));
         let advice = "Attach this route to that listener too, or redirect it to HTTPS";
         let place = (object_of(rule), self.field(rule));

@@ -156,7 +156,7 @@ impl<'a> Checks<'a> {
         self.add_policy(&route.policy, sources, &applied.address_blocks, object);
 
         for block in &applied.scripts {
-            let answering = block.statements.iter().filter(|it| it.may_respond());
+            let answering = block.statements.iter().filter(|it| it.may_return());
             let rules = (answering.map(CheckRule::Statement))
                 .chain(block.method_rules.iter().map(CheckRule::Method))
                 .chain(block.rates.rules.iter().map(CheckRule::Zone));

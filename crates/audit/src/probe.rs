@@ -185,7 +185,7 @@ fn fate_of(response: &LocalResponse, name: &str, applied: &AppliedRules) -> Fate
 /// Whether the route forwards, and the snippets respond only under a condition.
 fn answers_only_some(applied: &AppliedRules) -> bool {
     let statements = applied.scripts.iter().flat_map(|block| &block.statements);
-    let mut answering = statements.filter(|it| it.may_respond()).peekable();
+    let mut answering = statements.filter(|it| it.may_return()).peekable();
     answering.peek().is_some()
         && answering.all(|it| matches!(it, ScriptStatement::If(..)))
         && applied.route.as_ref().is_some_and(|it| it.action.forwards())

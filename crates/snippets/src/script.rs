@@ -36,9 +36,9 @@ pub enum ScriptStatement {
 
 impl ScriptStatement {
     /// Whether this is a `return`, or an `if` that has one.
-    pub fn may_respond(&self) -> bool {
+    pub fn may_return(&self) -> bool {
         match self {
-            Self::If(_, branch) => branch.statements.iter().any(Self::may_respond),
+            Self::If(_, branch) => branch.statements.iter().any(Self::may_return),
             statement => matches!(statement, Self::Return(_)),
         }
     }

@@ -1,113 +1,46 @@
-//! Shadowed guards, whose requests another route serves, and an `auth-url` that reaches the
-//! application itself.
+//! Guards whose requests another route serves, and an `auth-url` that reaches the application
+//! itself.
 
+use portcullis_settings::Settings;
 use serde_json::{Value, json};
 
-use super::gateway_owners::{self, document, gateway, with};
-use super::workloads::decode;
-use super::*;
-
-const HOST: &str = "www.shop.test";
-
-/// Returns an object in namespace `a`. Objects whose names come earlier in the alphabet are older.
-fn named(kind: Kind, name: &str, spec: Value) -> Value {
-    with(
-        document(kind, "a", name.as_bytes()[0] - b'a', spec),
-        "metadata/name",
-        json!(name),
-    )
-}
-
-fn annotated(mut document: Value, name: &str, value: &str) -> Value {
-    document["metadata"]["annotations"][format!("portcullis.dev/{name}")] = json!(value);
-    document
-}
-
-fn guarded(document: Value) -> Value {
-    annotated(document, "allowlist-source-range", "192.0.2.0/24")
-}
-
-fn backend(service: &str) -> Value {
-    json!({ "service": { "name": service, "port": { "number": 80 } } })
-}
-
-fn ingress_to(name: &str, host: &str, path: &str, service: &str) -> Value {
-    let paths = json!([{ "path": path, "pathType": "Prefix", "backend": backend(service) }]);
-    named(
-        Kind::Ingress,
-        name,
-        json!({ "rules": [{ "host": host, "http": { "paths": paths } }] }),
-    )
-}
-
-fn ingress(name: &str, path: &str) -> Value {
-    ingress_to(name, HOST, path, "web")
-}
-
-fn rule(matched: Value) -> Value {
-    json!({ "matches": [matched], "backendRefs": [{ "name": "web", "port": 80 }] })
-}
-
-fn route_with(name: &str, matched: Value) -> Value {
-    let spec =
-        json!({ "parentRefs": [{ "name": "web" }], "hostnames": [HOST], "rules": [rule(matched)] });
-    named(Kind::HttpRoute, name, spec)
-}
-
-fn route(name: &str, path: &str) -> Value {
-    let kind = if path.contains(['*', '+']) {
-        "RegularExpression"
-    } else {
-        "PathPrefix"
-    };
-    route_with(name, json!({ "path": { "type": kind, "value": path } }))
-}
-
-fn with_listeners(listeners: Value) -> Value {
-    with(gateway("a", 0, None), "spec/listeners", listeners)
-}
-
-fn on(route: Value, listener: &str) -> Value {
-    with(route, "spec/parentRefs/0/sectionName", json!(listener))
-}
-
-fn world(documents: &[Value]) -> World {
-    let mut world = gateway_owners::world([gateway("a", 0, None)]);
-    world.set(Settings {
-        enable_ssl_passthrough: true,
-        ..Settings::default()
-    });
-    world.apply(documents.iter().map(decode));
-    world
-}
-
-fn found(world: &World, reason: &str) -> Vec<String> {
-    world
-        .compiled
-        .report
-        .all()
-        .filter(|it| it.reason.as_str() == reason)
-        .map(ToString::to_string)
-        .collect()
-}
+use super::World;
+use super::objects::*;
 
 /// Adds `winner` to the `others` and removes it again. The object `guarded` must be reported with
-/// `words` only while `winner` exists.
+/// `reason` and `words` only while `winner` exists.
 #[track_caller]
-fn assert_shadows(winner: Value, others: &[Value], words: &str) {
-    let mut world = world(others);
-    assert_eq!(found(&world, "GuardOutranked"), [""; 0]);
-    let winner = decode(&winner);
-    let (kind, name) = (winner.kind(), winner.metadata().name.clone());
-    world.apply([winner]);
-    let all = found(&world, "GuardOutranked");
+fn assert_reports(reason: &str, winner: Value, others: &[Value], words: &str) {
+    let about_guards =
+        |world: &World| [world.found("GuardOutranked"), world.found("GuardExtended")].concat();
+    let mut world = World::new(others);
+    assert_eq!(about_guards(&world), [""; 0]);
+
+    world.apply(std::slice::from_ref(&winner));
+    let all = about_guards(&world);
     assert!(
         matches!(&all[..], [only] if only.contains("a/guarded") && only.contains(words)),
         "{:#?}",
         world.diagnostics()
     );
-    world.delete(kind, "a", &name.name);
-    assert_eq!(found(&world, "GuardOutranked"), [""; 0]);
+    assert_eq!(world.found(reason), all);
+
+    world.delete(&winner);
+    assert_eq!(about_guards(&world), [""; 0]);
+}
+
+#[track_caller]
+fn assert_shadows(winner: Value, others: &[Value], words: &str) {
+    assert_reports("GuardOutranked", winner, others, words);
+}
+
+/// The guard covers what `winner` sends to the same Service. With another Service, it is bypassed.
+#[track_caller]
+fn assert_covers(winner: Value, others: &[Value], words: &str) {
+    let to_api = winner.to_string().replace("web.a.svc", "api.a.svc");
+    let to_api = to_api.replace(r#""name":"web","port""#, r#""name":"api","port""#);
+    assert_shadows(serde_json::from_str(&to_api).unwrap(), others, words);
+    assert_reports("GuardExtended", winner, others, words);
 }
 
 #[test]
@@ -192,7 +125,7 @@ fn a_rewrite_gives_the_service_the_same_path() {
         ),
     ] {
         assert_eq!(
-            found(&world(&[other, protected]), "GuardOutranked"),
+            World::new(&[other, protected]).found("GuardOutranked"),
             [""; 0]
         );
     }
@@ -200,14 +133,14 @@ fn a_rewrite_gives_the_service_the_same_path() {
 
 #[test]
 fn file_regex_or_other_listener_shadows_guard() {
-    assert_shadows(
+    assert_covers(
         route("b", r"/.*\.(php|css)"),
         &[guarded(route("guarded", "/admin"))],
         "HTTPRoute a/b",
     );
     let snippet = r"location ~ \.php$ { proxy_pass http://web.a.svc; }";
     let scripts = annotated(ingress("b", "/"), "server-snippet", snippet);
-    assert_shadows(
+    assert_covers(
         scripts,
         &[guarded(ingress("guarded", "/admin"))],
         "location",
@@ -218,17 +151,18 @@ fn file_regex_or_other_listener_shadows_guard() {
         { "name": "https", "protocol": "HTTPS", "port": 443, "tls": { "options": { "portcullis.dev/default-certificate": "true" } } },
     ]));
     let others = [listeners, on(guarded(route("guarded", "/admin")), "https")];
-    assert_shadows(route("b", "/"), &others, "on another listener");
+    assert_reports("GuardExtended", route("b", "/"), &others, "are redirected");
+    assert_shadows(route("b", "/admin"), &others, "on another listener");
     let all = [&others[..], &[on(route("b", "/"), "https")]].concat();
-    assert_eq!(found(&world(&all), "GuardOutranked"), [""; 0]);
+    assert_eq!(World::new(&all).found("GuardOutranked"), [""; 0]);
 }
 
 #[test]
 fn guard_takes_the_same_match_from_an_older_route() {
     let assert_wins = |open: Value, guarded: Value| {
-        let world = world(&[open, guarded]);
-        assert_eq!(found(&world, "GuardOutranked"), [""; 0]);
-        let conflicts = found(&world, "PathGuardedElsewhere");
+        let world = World::new(&[open, guarded]);
+        assert_eq!(world.found("GuardOutranked"), [""; 0]);
+        let conflicts = world.found("PathGuardedElsewhere");
         assert!(
             matches!(&conflicts[..], [only] if only.contains("a/guarded")),
             "{conflicts:?}"
@@ -261,10 +195,7 @@ fn an_earlier_rule_does_not_hide_a_filter_of_the_same_route() {
         json!([{ "type": "ExternalAuth", "externalAuth": auth }]),
     );
     let reported = |rules| {
-        found(
-            &world(&[with(route("b", "/"), "spec/rules", rules)]),
-            "PathGuardedElsewhere",
-        )
+        World::new(&[with(route("b", "/"), "spec/rules", rules)]).found("PathGuardedElsewhere")
         .concat()
     };
     let text = reported(json!([open, filtered]));
@@ -284,8 +215,8 @@ fn a_search_that_runs_out_of_work_says_so() {
         )
     };
     for (paths, expected) in [(20, 0), (500, 1)] {
-        let world = world(&Vec::from_iter((0..paths).map(rewriting)));
-        assert_eq!(found(&world, "GuardsNotChecked").len(), expected, "{paths}");
+        let world = World::new(&Vec::from_iter((0..paths).map(rewriting)));
+        assert_eq!(world.found("GuardsNotChecked").len(), expected, "{paths}");
     }
 }
 
@@ -294,17 +225,19 @@ fn a_wider_expression_or_a_final_slash_wins() {
     for (winner, path) in [
         ("/.*", "/admin"),
         ("/[a-z]+", "/admin"),
-        ("/admin/", "/admin"),
         ("/[a-z]+/.*", "/api/.*"),
     ] {
-        assert_shadows(
+        assert_covers(
             route("z", winner),
             &[guarded(route("guarded", path))],
             winner,
         );
     }
+    let admin = [guarded(route("guarded", "/admin"))];
+    assert_shadows(route("z", "/admin/"), &admin, "/admin/");
+
     let expression = annotated(ingress("z", "/(.*)"), "use-regex", "true");
-    assert_shadows(
+    assert_covers(
         expression,
         &[guarded(ingress("guarded", "/api"))],
         "spec.rules[0].http.paths[0].path",
@@ -326,7 +259,7 @@ fn another_listener_or_a_more_specific_hostname_takes_the_host() {
         "takes the host",
     );
     let others = [
-        gateway("a", 0, Some(HOST)),
+        gateway(Some(HOST)),
         for_all(guarded(route("guarded", "/admin"))),
     ];
     assert_shadows(route("z", "/"), &others, "takes the host");
@@ -384,11 +317,11 @@ fn forwarding_snippet_location_shadows_guard() {
         "location /admin { allow 192.0.2.0/24; deny all; PASS }",
         "location /other/x { PASS }",
     ] {
-        let world = world(&[root[0].clone(), snippet(text)]);
+        let world = World::new(&[root[0].clone(), snippet(text)]);
         assert_eq!(
             [
-                found(&world, "GuardOutranked"),
-                found(&world, "SnippetRefused")
+                world.found("GuardOutranked"),
+                world.found("SnippetRefused")
             ]
             .concat(),
             [""; 0],
@@ -473,7 +406,7 @@ fn exceptions_and_equal_guards_are_not_reported() {
         [wildcard, route("b", "/")],
     ] {
         assert_eq!(
-            found(&world(&documents), "GuardOutranked"),
+            World::new(&documents).found("GuardOutranked"),
             [""; 0],
             "{documents:?}"
         );
@@ -497,7 +430,7 @@ fn the_application_answers_its_own_auth_url() {
             route("b", "/"),
         ),
     ] {
-        let all = found(&world(&[protected, public]), REASON);
+        let all = World::new(&[protected, public]).found(REASON);
         assert!(
             matches!(&all[..], [only] if only.contains("a/guarded") && only.contains("a/b")),
             "{all:?}"
@@ -520,12 +453,12 @@ fn the_application_answers_its_own_auth_url() {
         ),
     ] {
         assert_eq!(
-            found(&world(&[protected, ingress("b", "/"), service]), REASON),
+            World::new(&[protected, ingress("b", "/"), service]).found(REASON),
             [""; 0]
         );
     }
 
-    let mut world = world(&[
+    let mut world = World::new(&[
         ingress("a", "/admin"),
         annotated(ingress("b", "/"), "enable-global-auth", "false"),
     ]);
@@ -534,22 +467,19 @@ fn the_application_answers_its_own_auth_url() {
         ..Settings::default()
     });
     assert!(
-        found(&world, REASON).concat().contains("global-auth-url"),
+        world.found(REASON).concat().contains("global-auth-url"),
         "{:?}",
         world.diagnostics()
     );
-    world.apply([decode(&annotated(
-        ingress_to("c", HOST, "/oauth2", "proxy"),
-        "enable-global-auth",
-        "false",
-    ))]);
-    assert_eq!(found(&world, REASON), [""; 0]);
+    let proxy = ingress_to("c", HOST, "/oauth2", "proxy");
+    world.apply(&[annotated(proxy, "enable-global-auth", "false")]);
+    assert_eq!(world.found(REASON), [""; 0]);
 }
 
 #[test]
 fn snippet_location_shadows_guard_of_a_path_without_redirect() {
     let snippet = "location /hooks/x { proxy_pass http://web.a.svc; }";
-    let mut world = world(&[
+    let mut world = World::new(&[
         guarded(ingress("guarded", "/hooks")),
         annotated(ingress("z", "/other"), "server-snippet", snippet),
     ]);
@@ -558,5 +488,5 @@ fn snippet_location_shadows_guard_of_a_path_without_redirect() {
         ..Settings::default()
     });
 
-    assert_eq!(found(&world, "GuardOutranked").len(), 1);
+    assert_eq!(world.found("GuardOutranked").len(), 1);
 }

@@ -170,7 +170,7 @@ impl ConvertArgs {
         if converted_hosts.values().any(|lacks_secret| *lacks_secret) {
             input_errors.insert(Reason::SecretNotFound);
         }
-        let examples = ServedExamples::new(&examined, controller, &converted_hosts)?;
+        let examples = ServedExamples::new(&examined, controller, &converted_hosts);
 
         // The output is compiled in place of the Ingresses, and must handle the example requests in
         // the same way.
@@ -185,13 +185,13 @@ impl ConvertArgs {
             code = ExitCode::FAILURE;
         }
 
-        if let Some(example) = examples.dropped_redirect(&output)? {
+        if let Some(example) = examples.dropped_redirect(&output) {
             errln!(
                 "warning: paths without a rule, such as {}, get 404 instead of a redirect to HTTPS",
                 example.url()
             );
         }
-        for change in examples.changes(&output, &origins)? {
+        for change in examples.changes(&output, &origins) {
             errln!("error: in the output: {change}: correct its routes, or keep its Ingresses");
             code = ExitCode::FAILURE;
         }

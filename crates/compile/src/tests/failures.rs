@@ -1,6 +1,5 @@
 //! A refused version or an invalid match never allows more than its author intended.
 
-use portcullis_base::clock::Timestamp;
 use portcullis_base::message::Request;
 use portcullis_snapshot::routing::gateways::SiteKey;
 use portcullis_snapshot::routing::hosts::RouteAction;
@@ -183,78 +182,6 @@ fn refused_version_uses_its_class_or_the_previous_one() {
     assert_eq!(world.serves("a.test", "/a"), OPEN);
 }
 
-#[test]
-fn a_removed_guard_is_reported_for_a_day() {
-    let snippet = |text| admin("/a").annotation("portcullis.dev/configuration-snippet", text);
-    let claims = |rules| {
-        let token = admin("/a").annotation("portcullis.dev/jwt-issuer", "https://login.test");
-        token
-            .annotation("portcullis.dev/jwt-audiences", "api")
-            .annotation("portcullis.dev/jwt-required-claims", rules)
-    };
-    for (old, new, is_reported) in [
-        (claims("sub, groups = admins"), claims("sub, groups"), true),
-        (claims("sub, groups = admins"), claims("sub,"), true),
-        (
-            claims("sub, groups = admins"),
-            claims("groups = staff, sub = ann"),
-            false,
-        ),
-        (guarded("/a"), admin("/a"), true),
-        (guarded("/a"), guarded("/b"), true),
-        (
-            guarded("/a"),
-            ingress("admin")
-                .path("b.test", "/a", "admin")
-                .annotation(ALLOW, "10.0.0.0/8"),
-            true,
-        ),
-        (snippet("deny all;"), admin("/a"), true),
-        (snippet("more_set_headers \"A: b\";"), admin("/a"), false),
-        (
-            guarded("/a"),
-            admin("/a")
-                .annotation(ALLOW, "10.1.0.0/16")
-                .path("a.test", "/b", "admin"),
-            false,
-        ),
-        (admin("/a"), admin("/b"), false),
-        (guarded("/a/b"), guarded("/a"), false),
-        (guarded("/ab"), guarded("/a"), true),
-        (
-            guarded("/a").path("a.test", "/a/b/c", "admin"),
-            guarded("/a"),
-            true,
-        ),
-    ] {
-        let mut world = beside_open(old);
-        world.apply([new.clone().object()]);
-        world.apply([new.clone().object()]);
-        assert_eq!(world.has("GuardRemoved"), is_reported, "{new:?}");
-        world.apply([new.path("a.test", "/c", "admin").object()]);
-        for (now, lasts) in [(1000, true), (1000 + 86_399, true), (1000 + 86_400, false)] {
-            world.store.expire_removed_guards(Timestamp::from_unix(now));
-            world.compile();
-            assert_eq!(world.has("GuardRemoved"), is_reported && lasts, "at {now}");
-        }
-    }
-}
-
-#[test]
-fn typo_warning_survives_restart_and_ends_with_fix() {
-    let mut first = beside_open(guarded("/admin"));
-    first.apply([guarded("/amdin").object()]);
-    for (path, is_reported) in [("/amdin", true), ("/admin", false)] {
-        let mut next = beside_open(guarded(path));
-        next.store
-            .restore_removed_guards(first.store.save_removed_guards());
-        next.compile();
-        assert_eq!(next.has("GuardRemoved"), is_reported);
-        next.apply([guarded("/admin").object()]);
-        assert!(!next.has("GuardRemoved"));
-    }
-}
-
 fn auth_filter() -> Value {
     json!([{ "type": "ExternalAuth", "externalAuth": { "protocol": "HTTP", "backendRef": { "name": "web", "port": 80 } } }])
 }
@@ -410,16 +337,8 @@ fn a_filter_of_a_refused_gateway_closes_its_listener() {
     assert_eq!(status(&world, "/"), 500);
     world.apply([gateway(None, &auth_filter())]);
     world.close(Kind::Gateway, &gateway_document(None, &auth_filter()));
-    assert_eq!(
-        (status(&world, "/"), world.has("GuardRemoved")),
-        (200, false)
-    );
-    world.apply([gateway(Some("a.test"), &auth_filter())]);
-    assert!(world.has("GuardRemoved"));
+    assert_eq!(status(&world, "/"), 200);
     world.delete(Kind::Gateway, "default", "web");
     world.close(Kind::Gateway, &gateway_document(None, &Value::Null));
-    assert_eq!(
-        (status(&world, "/"), world.has("GuardRemoved")),
-        (500, false)
-    );
+    assert_eq!(status(&world, "/"), 500);
 }

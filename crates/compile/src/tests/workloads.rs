@@ -366,62 +366,6 @@ fn there_are_no_workloads_without_pods_and_policies() {
 }
 
 #[test]
-fn strict_in_the_root_namespace_names_the_hosts_that_it_closes() {
-    let mut world = World::new(public_hosts());
-    let mut closed_after = |object| {
-        world.apply([object]);
-        let found = world
-            .compiled
-            .report
-            .all()
-            .find(|it| it.reason.as_str() == "PublicHostsClosed")?;
-        let hosts: Vec<_> = found.hosts.iter().map(ToString::to_string).collect();
-        Some(hosts.join(", "))
-    };
-    let root = decode(&json!({
-        "apiVersion": "security.istio.io/v1", "kind": "PeerAuthentication",
-        "metadata": {"name": "default", "namespace": "istio-system"}, "spec": {"mtls": {"mode": "STRICT"}},
-    }));
-    assert_eq!(closed_after(root).unwrap(), "db.example, web.example");
-    let web = json!({"selector": {"matchLabels": {"app": "web"}}, "mtls": {"mode": "PERMISSIVE"}});
-    assert_eq!(closed_after(strict("web", web)).unwrap(), "db.example");
-    let new = ingress("new").path("new.example", "/", "db").object();
-    assert_eq!(closed_after(new).unwrap(), "db.example, new.example");
-    assert_eq!(closed_after(pod("db", "web", "10.0.0.2")), None);
-}
-
-#[test]
-fn a_mode_for_the_port_of_a_service_is_reported() {
-    let mut world = World::new(public_hosts());
-    let mut warnings_after = |object| {
-        world.apply([object]);
-        let all = world.compiled.report.all();
-        all.filter(|found| found.field.starts_with("spec.portLevelMtls"))
-            .map(|found| found.message().to_string())
-            .collect::<Vec<_>>()
-    };
-    let strict_on = |port: &str| {
-        let selector = json!({"matchLabels": {"app": "web"}});
-        strict(
-            "p",
-            json!({"selector": selector, "portLevelMtls": {port: {"mode": "STRICT"}}}),
-        )
-    };
-
-    assert!(warnings_after(strict_on("8080")).is_empty());
-    assert!(warnings_after(strict_on("9090")).is_empty());
-    assert_eq!(
-        warnings_after(strict_on("80")),
-        [
-            "the mode has no effect on port 80 of Service a/web, because portLevelMtls takes the \
-             ports of pods: use the target port, 8080"
-        ]
-    );
-    assert!(warnings_after(pod("web", "other", "10.0.0.1")).is_empty());
-    assert_eq!(warnings_after(pod("web", "web", "10.0.0.1")).len(), 1);
-}
-
-#[test]
 fn a_terminating_pod_loses_its_address_only_to_a_newer_pod() {
     let created_in = |year: u32, is_terminating: bool, host_network: bool| {
         decode(&json!({

@@ -233,6 +233,7 @@ impl<'a> Steps<'a> {
     fn explain_stages(&mut self, routing: &Routing) -> Option<StatusCode> {
         let Routing {
             of_gateway,
+            covering,
             listener_filters,
             route,
             admission,
@@ -256,6 +257,13 @@ impl<'a> Steps<'a> {
             .map(|route| self.rule_backends(route))
             .unwrap_or_default();
         self.explain_match(&shares, outcome.as_ref().err());
+
+        // Without an admission, the rule has denied the client's address, which `outcome` says.
+        if let Some((rule, Some(admission))) = covering
+            && let Some(status) = self.explain_covering(rule, admission)
+        {
+            return Some(status);
+        }
 
         // There is no `admission` (the result of the route's access rules) if no route matches, or
         // if a redirect, an address rule or a fail-closed rule ends the request first. `outcome`
@@ -287,6 +295,27 @@ impl<'a> Steps<'a> {
                 Some(self.explain_local_response(&shares, refusal.unwrap_or(response)))
             }
         }
+    }
+
+    /// Describes the guards of a rule whose path another route forwards. Returns the status if they
+    /// refuse the request.
+    fn explain_covering(&mut self, rule: &Route, admission: &Admission) -> Option<StatusCode> {
+        self.name_other_rule(rule);
+        if let Some(status) = self.explain_admission(&rule.policy, None, admission) {
+            return Some(status);
+        }
+        let refusal = admission.refusal.as_ref()?;
+        Some(self.explain_local_response(&[], refusal))
+    }
+
+    fn name_other_rule(&mut self, rule: &Route) {
+        let text = format!(
+            "The guards of {}{} apply too, because the backend could take the request for that \
+             path.",
+            rule.host, rule.path
+        );
+        let object = ObjectRef::new(rule.kind, &rule.owner);
+        self.add_about(ExplainStage::Access, text, Some(object.to_string()));
     }
 
     /// Names the rule that matches, or says that none does. `response` is the gateway's own
@@ -516,13 +545,7 @@ impl<'a> Steps<'a> {
         if let RefusedBy::OtherRoute(other) = &response.refused_by
             && other.kind != Kind::Gateway
         {
-            let text = format!(
-                "The guards of {}{} apply too, because the backend could take the request for \
-                 that path.",
-                other.host, other.path
-            );
-            let object = ObjectRef::new(other.kind, &other.owner);
-            self.add_about(ExplainStage::Access, text, Some(object.to_string()));
+            self.name_other_rule(other);
         }
 
         match response.reason {

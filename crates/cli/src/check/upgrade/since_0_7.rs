@@ -19,7 +19,8 @@ pub(super) fn changes(examined: &OfflineGateway) -> Vec<Diagnostic> {
     let mut found = Vec::new();
     for diagnostic in &examined.diagnostics {
         if let Some(object) = &diagnostic.object
-            && let Some(message) = of_unenforced_guard(examined, object, diagnostic)
+            && let Some(message) =
+                of_stricter_guard(diagnostic).or_else(|| of_unenforced_guard(examined, object, diagnostic))
         {
             found.push(changed(examined, object.clone(), message));
         }
@@ -38,6 +39,7 @@ pub(super) fn changes(examined: &OfflineGateway) -> Vec<Diagnostic> {
     }
 
     found.extend(of_nginx_behavior(&examined.compiled.snapshot.settings));
+    found.extend(of_default_backend(&examined.compiled.snapshot.settings));
     found.sort();
     found.dedup();
     found
@@ -112,6 +114,25 @@ fn of_nginx_behavior(settings: &Settings) -> Option<Diagnostic> {
              address lists. To keep the behavior of version 0.7, set this to false"
         ),
     ))
+}
+
+/// In version 0.7, the default backend skipped `global-auth-url`.
+fn of_default_backend(settings: &Settings) -> Option<Diagnostic> {
+    let has_both = settings.default_backend_service.is_some() && settings.global_auth_url.is_some();
+    (has_both && !settings.is_nginx()).then(|| {
+        Diagnostic::general(
+            Severity::Warning,
+            "default-backend-service",
+            Reason::ChangedByUpgrade,
+            "requests for unknown hosts must pass global-auth-url. To keep them public, use an \
+             Ingress with a defaultBackend and enable-global-auth: \"false\"",
+        )
+    })
+}
+
+/// Describes the change if `diagnostic` is about a guard that version 0.7 let requests bypass.
+fn of_stricter_guard(diagnostic: &Diagnostic) -> Option<String> {
+    (diagnostic.reason == Reason::GuardExtended).then(|| diagnostic.message().to_string())
 }
 
 /// Describes the change if `diagnostic` warns about a guard for which version 0.7 closed routes.

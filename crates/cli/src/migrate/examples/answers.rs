@@ -1,7 +1,7 @@
 //! Runs example requests through the gateway's dry run.
 
+use std::fmt;
 use std::sync::Arc;
-use std::{fmt, io};
 
 use http::header::{HOST, USER_AGENT};
 use http::{HeaderValue, Request, StatusCode, Uri};

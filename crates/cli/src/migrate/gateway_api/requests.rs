@@ -1,7 +1,6 @@
 //! Compares how the Ingresses and the converted objects handle the example requests.
 
 use std::collections::{HashMap, HashSet};
-use std::io;
 
 use http::StatusCode;
 use portcullis_base::names::HostPattern;
@@ -31,10 +30,10 @@ impl ServedExamples {
         examined: &OfflineGateway,
         controller: &NginxController,
         converted: &HashMap<&HostPattern, bool>,
-    ) -> io::Result<Self> {
+    ) -> Self {
         let store = &examined.store;
         let servers = NginxServers::new(examined, controller);
-        let mut gateway = DryRunGateway::new(&examined.compiled.snapshot)?;
+        let mut gateway = DryRunGateway::new(&examined.compiled.snapshot);
 
         let mut served = Vec::new();
         let mut dead_ends = Vec::new();
@@ -91,28 +90,24 @@ impl ServedExamples {
                 }
             }
         }
-        Ok(Self {
-            served,
-            dead_ends,
-            shared,
-        })
+        Self { served, dead_ends, shared }
     }
 
     /// Returns the first example that gets 404 from `converted`, instead of a redirect to an error.
-    pub fn dropped_redirect(&self, converted: &Snapshot) -> io::Result<Option<&MigrationExample>> {
-        let mut gateway = DryRunGateway::new(converted)?;
-        Ok(self.dead_ends.iter().find(|example| {
+    pub fn dropped_redirect(&self, converted: &Snapshot) -> Option<&MigrationExample> {
+        let mut gateway = DryRunGateway::new(converted);
+        self.dead_ends.iter().find(|example| {
             let outcome = gateway.answer(example).map(|answer| answer.outcome);
             matches!(
                 outcome,
                 Some(ExampleOutcome::Response(StatusCode::NOT_FOUND, ..))
             )
-        }))
+        })
     }
 
     /// Describes the first example for each host that `converted` handles differently.
-    pub fn changes(&self, converted: &Snapshot, origins: &RouteOrigins) -> io::Result<Vec<String>> {
-        let mut gateway = DryRunGateway::new(converted)?;
+    pub fn changes(&self, converted: &Snapshot, origins: &RouteOrigins) -> Vec<String> {
+        let mut gateway = DryRunGateway::new(converted);
         let mut reported = HashSet::new();
         let mut changes = Vec::new();
         for (example, before) in &self.served {
@@ -130,7 +125,7 @@ impl ServedExamples {
                 changes.push(format!("{} {change}", shared.example.url()));
             }
         }
-        Ok(changes)
+        changes
     }
 }
 

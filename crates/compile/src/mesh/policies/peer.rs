@@ -184,7 +184,7 @@ impl Levels {
 pub struct EffectiveMtls<'a> {
     static_strict: &'a ObjectName,
     /// The object whose selector matches the workload.
-    pub(crate) selected: Option<&'a PeerAuthentication>,
+    pub selected: Option<&'a PeerAuthentication>,
     /// The namespace-wide or mesh-wide object, which applies if none is selected.
     parent: Option<&'a PeerAuthentication>,
     /// The object that sets the mode for all other ports. `None` means PERMISSIVE.
