@@ -3,6 +3,7 @@
 pub mod access;
 pub mod admin_routes;
 pub mod api_keys;
+mod covering;
 pub mod cross_namespace;
 mod defaults;
 pub mod external_auth;

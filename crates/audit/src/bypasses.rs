@@ -161,13 +161,24 @@ impl BypassSearch<'_> {
         let mut reported = BTreeSet::new();
         let hidden = hidden.iter().map(|(kind, rule)| (*kind, rule));
         let is_guarded = |rule: &Route| rule.restricts_access() || host.guards().next().is_some();
-        for (kind, rule) in hidden.chain(rules(host)).filter(|(_, rule)| is_guarded(rule)) {
+        for (kind, rule) in hidden
+            .chain(rules(host))
+            .filter(|(_, rule)| is_guarded(rule))
+        {
             if self.is_done() {
                 return;
             }
             for (example, extent) in &examples.for_rule(host, kind, rule) {
                 let extent = *extent;
-                if self.report(site, Trial { host, rule, example, extent }) {
+                if self.report(
+                    site,
+                    Trial {
+                        host,
+                        rule,
+                        example,
+                        extent,
+                    },
+                ) {
                     reported.insert(Arc::as_ptr(rule));
                     break;
                 }
@@ -177,7 +188,9 @@ impl BypassSearch<'_> {
         // A location or a rule on the displacing listener may take only part of a guarded path,
         // which those examples miss. Unlike a longer path on the host itself, that is not a
         // deliberate exception, so their requests are tried too.
-        let forwarding = locations(host).into_iter().filter(|it| it.snippet.pass.is_some());
+        let forwarding = locations(host)
+            .into_iter()
+            .filter(|it| it.snippet.pass.is_some());
         let of_locations = forwarding.filter_map(|location| examples.for_location(location));
         let rivals = serving.into_iter().filter(|_| is_displaced);
         let of_rivals = rivals.flat_map(|rival| examples_of(rival));
@@ -193,7 +206,15 @@ impl BypassSearch<'_> {
             };
             let (example, extent) = (&example, Extent::All);
             if !reported.contains(&Arc::as_ptr(rule))
-                && self.report(site, Trial { host, rule, example, extent })
+                && self.report(
+                    site,
+                    Trial {
+                        host,
+                        rule,
+                        example,
+                        extent,
+                    },
+                )
             {
                 reported.insert(Arc::as_ptr(rule));
             }
@@ -203,7 +224,12 @@ impl BypassSearch<'_> {
     /// Reports what becomes of the guards of the trial's rule, if something else takes its request.
     /// Returns whether there is anything to report.
     fn report(&mut self, site: SiteKey, trial: Trial<'_>) -> bool {
-        let Trial { host, rule, example, extent } = trial;
+        let Trial {
+            host,
+            rule,
+            example,
+            extent,
+        } = trial;
         if self.goes_straight_to(site, rule, example) {
             return false;
         }
@@ -219,10 +245,15 @@ impl BypassSearch<'_> {
                  forwarded by this rule, so its backend, rewrite and headers do not apply. To make \
                  such requests public, give them a longer path of their own.",
                 self.requests(rule),
-                if visit.is_served_by(rule) { "a shorter rule" } else { &winner }
+                if visit.is_served_by(rule) {
+                    "a shorter rule"
+                } else {
+                    &winner
+                }
             );
             let finding = Finding::warning(Reason::GuardExtended, message);
-            self.found.insert(finding.at(object_of(rule), self.field(rule)));
+            self.found
+                .insert(finding.at(object_of(rule), self.field(rule)));
             return true;
         }
 
@@ -248,7 +279,8 @@ impl BypassSearch<'_> {
         };
         let (winner, advice) = self.describe(&visit, trial);
         let place = (object_of(rule), self.field(rule));
-        self.found.insert(warning(place, &guard, self.requests(rule), winner, advice));
+        self.found
+            .insert(warning(place, &guard, self.requests(rule), winner, advice));
         true
     }
 
@@ -265,7 +297,10 @@ impl BypassSearch<'_> {
         };
 
         found.route.is_some_and(|it| is_same_rule(it, rule))
-            && found.host.location_for(&example.path, found.route).is_none()
+            && found
+                .host
+                .location_for(&example.path, found.route)
+                .is_none()
             && found.host.guest_location_for(&example.path, rule).is_none()
             && self.prober.relay(Port::Tcp(site), self.name).is_none()
     }
@@ -286,7 +321,8 @@ impl BypassSearch<'_> {
                     return;
                 }
                 let first = examples.for_rule(host, kind, rule).into_iter().next();
-                let visit = first.and_then(|(it, _)| self.prober.visit(Port::Tcp(*other), self.name, &it));
+                let visit =
+                    first.and_then(|(it, _)| self.prober.visit(Port::Tcp(*other), self.name, &it));
                 let found = match visit {
                     Some(visit) if visit.is_covered_by(rule) && !visit.is_forwarded() => {
                         Some(self.redirected(rule))

@@ -186,7 +186,9 @@ impl<'a> Checks<'a> {
             }
         } else {
             let allowed = sources.and_then(SourceRanges::allowed);
-            let denied = sources.map(SourceRanges::denied).filter(|it| !it.is_empty());
+            let denied = sources
+                .map(SourceRanges::denied)
+                .filter(|it| !it.is_empty());
             let has_directives = blocks.iter().any(|block| block.access.may_deny());
             let addresses = [
                 allowed.map(AddressRule::Allowlist),
@@ -196,12 +198,21 @@ impl<'a> Checks<'a> {
             rules.extend(addresses.into_iter().flatten().map(CheckRule::Addresses));
         }
 
-        rules.extend(credentials.iter().flat_map(claim_rules).map(CheckRule::Claim));
+        rules.extend(
+            credentials
+                .iter()
+                .flat_map(claim_rules)
+                .map(CheckRule::Claim),
+        );
         let filters = policy.auth_filters.as_deref().unwrap_or_default();
         rules.extend(filters.iter().map(|it| CheckRule::Guard(Guard::Filter(it))));
         if let Some(limits) = &policy.limits {
             rules.extend(limits.rates().map(CheckRule::Rate));
-            rules.extend(limits.connections.map(|it| CheckRule::Connections(it.get())));
+            rules.extend(
+                limits
+                    .connections
+                    .map(|it| CheckRule::Connections(it.get())),
+            );
         }
 
         for rule in rules {
@@ -224,14 +235,20 @@ impl Check<'_> {
     pub fn name(&self) -> String {
         let name = match &self.rule {
             CheckRule::Guard(Guard::ClientCertificate(rule)) => match rule.check() {
-                Some(it) if it.subject.is_some() || it.names.is_some() => "rule for certificate names",
+                Some(it) if it.subject.is_some() || it.names.is_some() => {
+                    "rule for certificate names"
+                }
                 _ if rule.requires_certificate() => "client certificate",
                 _ => "optional client certificate",
             },
             CheckRule::Guard(Guard::Closed(cause)) => cause.name(),
             CheckRule::Guard(guard) => guard.name(),
             CheckRule::Claim(rule) => {
-                let part = if rule.any_of.is_empty() { "rule" } else { "list of values" };
+                let part = if rule.any_of.is_empty() {
+                    "rule"
+                } else {
+                    "list of values"
+                };
                 return format!("{part} for the claim {}", quoted(rule.name.as_str()));
             }
             CheckRule::Addresses(rule) => rule.name(),

@@ -96,7 +96,8 @@ impl<'a> Comparison<'a> {
         if !has_weaker_lists && !scenes.iter().any(|[old, _]| old.has_guards()) {
             return Vec::new();
         }
-        let takes_all = has_weaker_lists || scenes.iter().any(|[old, new]| !old.has_same_frame(new));
+        let takes_all =
+            has_weaker_lists || scenes.iter().any(|[old, new]| !old.has_same_frame(new));
 
         let mut losses = Vec::new();
         let mut sent = BTreeSet::new();
@@ -109,7 +110,8 @@ impl<'a> Comparison<'a> {
                 continue;
             }
 
-            for loss in (ports.iter()).flat_map(|port| self.compare(host, &name, *port, &selected)) {
+            for loss in (ports.iter()).flat_map(|port| self.compare(host, &name, *port, &selected))
+            {
                 // A path counts once for all ports, and a port without paths once for itself.
                 let place = loss.path.clone().ok_or(loss.port);
                 if known.insert((place, loss.guard.clone(), loss.is_removed, loss.is_open)) {

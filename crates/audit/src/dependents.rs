@@ -55,7 +55,10 @@ impl Dependents {
             }
         }
         for name in &names {
-            self.hosts.entry(name.clone()).or_default().insert(host.clone());
+            self.hosts
+                .entry(name.clone())
+                .or_default()
+                .insert(host.clone());
         }
         if !names.is_empty() {
             self.names.insert(host.clone(), names.into());

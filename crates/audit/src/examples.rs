@@ -85,7 +85,8 @@ impl Example {
             let escape = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
             let pair = format!("{}={}", escape(name), escape(&value(wanted)?));
             if !self.query.contains(&pair) {
-                self.query.push(if self.query.is_empty() { '?' } else { '&' });
+                self.query
+                    .push(if self.query.is_empty() { '?' } else { '&' });
                 self.query.push_str(&pair);
             }
         }
@@ -181,9 +182,15 @@ impl<'a> Examples<'a> {
             (start.to_owned(), Extent::Start),
         ];
 
-        for pattern in self.patterns.iter().take_while(|_| work::spend(SEARCH_COST)) {
+        for pattern in self
+            .patterns
+            .iter()
+            .take_while(|_| work::spend(SEARCH_COST))
+        {
             let prefix = pattern.prefix().trim_end_matches('/');
-            let common = stem.get(..prefix.len()).filter(|_| prefix.len() < stem.len());
+            let common = stem
+                .get(..prefix.len())
+                .filter(|_| prefix.len() < stem.len());
             if common.is_some_and(|common| common.eq_ignore_ascii_case(prefix))
                 && let Some(example) = pattern.example()
                 && let Some(rest) = example.get(prefix.len()..)
@@ -195,7 +202,10 @@ impl<'a> Examples<'a> {
     }
 
     fn paths_matching(&self, host: &HostConfig, text: &str) -> Vec<(String, Extent)> {
-        let mut patterns = host.routes.patterns().take_while(|_| work::spend(SEARCH_COST));
+        let mut patterns = host
+            .routes
+            .patterns()
+            .take_while(|_| work::spend(SEARCH_COST));
         let Some((_, pattern)) = patterns.find(|(other, _)| *other == text) else {
             return Vec::new();
         };

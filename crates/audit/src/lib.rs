@@ -83,7 +83,10 @@ impl Auditor {
         // One setting changes all hosts in the same way, and has its own warning in the log.
         if self.audited.is_some() && !changes.is_empty() {
             let ingresses = changes.ingresses.iter().map(|name| (Kind::Ingress, name));
-            let others = changes.gateway_objects.iter().map(|(kind, name)| (*kind, name));
+            let others = changes
+                .gateway_objects
+                .iter()
+                .map(|(kind, name)| (*kind, name));
             let objects = ingresses.chain(others);
             (pending.objects).extend(objects.map(|(kind, name)| ObjectRef::new(kind, name)));
             (pending.edited_hosts).extend(compiled.changed_hosts.iter().cloned());
@@ -106,7 +109,13 @@ impl Auditor {
         for host in self.dependents.with_affected(&pending.hosts) {
             let mut names = BTreeSet::new();
             let mut found = bypasses::check(store, gateways, &prober, &host, &mut names);
-            found.extend(subrequests::check(store, gateways, &prober.snapshot, &host, &mut names));
+            found.extend(subrequests::check(
+                store,
+                gateways,
+                &prober.snapshot,
+                &host,
+                &mut names,
+            ));
             self.dependents.set(&host, names);
             findings.set(ReportSubject::Audit(host), found);
         }

@@ -82,10 +82,16 @@ impl MeshModes {
         }
 
         let (store, policies) = (findings.store, compiled.policies());
-        if let Some(found) = self.closed_backends.update(&changes, store, policies, snapshot) {
+        if let Some(found) = self
+            .closed_backends
+            .update(&changes, store, policies, snapshot)
+        {
             findings.set(ReportSubject::ClosedHosts, found);
         }
-        if let Some(found) = self.mistaken_ports.update(&changes, store, policies, snapshot) {
+        if let Some(found) = self
+            .mistaken_ports
+            .update(&changes, store, policies, snapshot)
+        {
             findings.set(ReportSubject::PortModes, found);
         }
     }

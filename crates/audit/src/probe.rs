@@ -125,12 +125,19 @@ impl Prober {
         let host = passage.host;
         let route = passage.applied.route.as_ref();
         let default = snapshot.default_route(host.as_ref());
-        let has_rule = route.is_some_and(|it| default.is_none_or(|(_, other)| !is_same_rule(it, other)));
+        let has_rule =
+            route.is_some_and(|it| default.is_none_or(|(_, other)| !is_same_rule(it, other)));
         let is_closed = |(host, route): (&Arc<HostConfig>, _)| host.refuses_clients_of(route);
 
         let fate = match passage.outcome {
             _ if !has_rule && !passage.is_in_location => Fate::Unrouted,
-            _ if host.as_ref().zip(route.map(Arc::as_ref)).is_some_and(is_closed) => Fate::Closed,
+            _ if host
+                .as_ref()
+                .zip(route.map(Arc::as_ref))
+                .is_some_and(is_closed) =>
+            {
+                Fate::Closed
+            }
             Ok(forwarding) => Fate::Forwarded(forwarding.target.map(|it| it.path().to_owned())),
             Err(response) => fate_of(&response, name, &passage.applied),
         };
@@ -150,7 +157,11 @@ impl Prober {
 fn relayed(relay: &Passthrough) -> Visit {
     let is_open = relay.closed_by.is_none() && relay.route.action.forwards();
     Visit {
-        fate: if is_open { Fate::Forwarded(None) } else { Fate::Closed },
+        fate: if is_open {
+            Fate::Forwarded(None)
+        } else {
+            Fate::Closed
+        },
         applied: AppliedRules {
             route: Some(relay.route.clone()),
             sources: relay.route.policy.sources.clone(),
@@ -188,5 +199,8 @@ fn answers_only_some(applied: &AppliedRules) -> bool {
     let mut answering = statements.filter(|it| it.may_return()).peekable();
     answering.peek().is_some()
         && answering.all(|it| matches!(it, ScriptStatement::If(..)))
-        && applied.route.as_ref().is_some_and(|it| it.action.forwards())
+        && applied
+            .route
+            .as_ref()
+            .is_some_and(|it| it.action.forwards())
 }

@@ -91,7 +91,9 @@ impl RemovedGuards {
         for removals in saved {
             let name = ObjectName::new(removals.namespace, removals.name);
             let object = ObjectRef::new(removals.kind, &name);
-            self.by_object.entry(object).or_insert(removals.guards.into());
+            self.by_object
+                .entry(object)
+                .or_insert(removals.guards.into());
             self.is_restored = true;
         }
     }
@@ -114,7 +116,11 @@ impl RemovedGuards {
                 }
             }
             guards.extend(kept);
-            guards.truncate(if exists(findings.store, &object) { MAX_REMEMBERED } else { 0 });
+            guards.truncate(if exists(findings.store, &object) {
+                MAX_REMEMBERED
+            } else {
+                0
+            });
 
             if self.is_restored || *guards != *known {
                 let warning = Vec::from_iter(warning(&object, &guards));
@@ -140,12 +146,15 @@ impl RemovedGuard {
     fn after(&self, edit: &Edit<'_>, is_unchecked: bool) -> Option<Self> {
         let host = HostPattern::parse(&self.host).ok()?;
         let is_wide = |host: &HostPattern| !matches!(host, HostPattern::Exact(_));
-        let may_differ = edit.changed_hosts.contains(&host) || edit.changed_hosts.last().is_some_and(is_wide);
+        let may_differ =
+            edit.changed_hosts.contains(&host) || edit.changed_hosts.last().is_some_and(is_wide);
         if !may_differ && !is_unchecked {
             return Some(self.clone());
         }
 
-        let visit = edit.after.visit(self.port, &host.example_name(), &self.example)?;
+        let visit = edit
+            .after
+            .visit(self.port, &host.example_name(), &self.example)?;
         (Checks::of_visit(&visit).count(&self.guard) < self.count).then(|| Self {
             is_open: visit.is_forwarded(),
             ..self.clone()
@@ -154,7 +163,11 @@ impl RemovedGuard {
 }
 
 impl Edit<'_> {
-    fn removed_guards(&self, store: &Store, now: Timestamp) -> BTreeMap<ObjectRef, Vec<RemovedGuard>> {
+    fn removed_guards(
+        &self,
+        store: &Store,
+        now: Timestamp,
+    ) -> BTreeMap<ObjectRef, Vec<RemovedGuard>> {
         let mut all = BTreeMap::<_, Vec<_>>::new();
         let Some(before) = self.before.filter(|_| !self.edited_hosts.is_empty()) else {
             return all;
@@ -169,7 +182,11 @@ impl Edit<'_> {
                     continue;
                 };
                 let guard = RemovedGuard {
-                    host: if *host == HostPattern::Any { String::new() } else { host.to_string() },
+                    host: if *host == HostPattern::Any {
+                        String::new()
+                    } else {
+                        host.to_string()
+                    },
                     description: describe(&loss, &object),
                     port: loss.port,
                     example: loss.example,
@@ -196,7 +213,11 @@ impl Edit<'_> {
         if let Port::Tcp(site) = loss.port {
             let name = loss.host.example_name();
             let hosts = self.after.snapshot.hosts_for(site, Some(&name));
-            suspects.extend(hosts.flat_map(|host| host.routes.iter()).map(|it| object_of(it)));
+            suspects.extend(
+                hosts
+                    .flat_map(|host| host.routes.iter())
+                    .map(|it| object_of(it)),
+            );
         }
 
         let mut present = suspects.into_iter().filter(|object| exists(store, object));
@@ -223,7 +244,10 @@ fn describe(loss: &Loss, culprit: &ObjectRef) -> String {
     if loss.guarded_by == *culprit {
         format!("{requests} is now served without its {guard}")
     } else {
-        format!("{requests} is now served without the {guard} that it had with {}", loss.guarded_by)
+        format!(
+            "{requests} is now served without the {guard} that it had with {}",
+            loss.guarded_by
+        )
     }
 }
 

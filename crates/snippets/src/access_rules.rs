@@ -100,6 +100,10 @@ impl AccessRules {
         outer.chain(&self.rules).filter_map(|rule| rule.network)
     }
 
+    pub fn may_allow(&self) -> bool {
+        self.rules.iter().any(|rule| rule.allows)
+    }
+
     pub fn may_deny(&self) -> bool {
         self.rules.iter().any(|rule| !rule.allows)
             || self.outer.as_ref().is_some_and(|outer| outer.may_deny())

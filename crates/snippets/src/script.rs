@@ -43,6 +43,18 @@ impl ScriptStatement {
         }
     }
 
+    /// Whether the statements after this one can be skipped.
+    pub fn may_break(&self) -> bool {
+        match self {
+            Self::Break => true,
+            Self::Rewrite(rewrite) => {
+                matches!(rewrite.then, RewriteFlag::Break | RewriteFlag::Last)
+            }
+            Self::If(_, branch) => branch.statements.iter().any(Self::may_break),
+            _ => false,
+        }
+    }
+
     pub(super) fn may_deny(&self) -> bool {
         match self {
             Self::Return(directive) => directive.status.as_u16() >= 400,

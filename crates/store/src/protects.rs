@@ -207,9 +207,16 @@ impl<'a> GuardScopes<'a> {
         }
 
         // The same guard on a wider scope still covers a rule or listener.
-        let guarded = HashSet::from_iter(other.single.iter().map(|(guard, place)| id_at(guard, place)));
+        let guarded = HashSet::from_iter(
+            other
+                .single
+                .iter()
+                .map(|(guard, place)| id_at(guard, place)),
+        );
         for (guard, place) in &self.single {
-            if !guarded.contains(&id_at(guard, place)) && !guarded.contains(&id_at(guard, &place.widened())) {
+            if !guarded.contains(&id_at(guard, place))
+                && !guarded.contains(&id_at(guard, &place.widened()))
+            {
                 return Some(format!("{} for {place}", guard.name));
             }
         }

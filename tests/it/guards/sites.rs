@@ -109,6 +109,13 @@ fn an_empty_value_and_allow_all_lift_inherited_refusals() {
 }
 
 #[test]
+fn an_inherited_break_does_not_skip_the_return_of_a_path() {
+    let host = snippet("rewrite ^/old /new permanent; rewrite ^/(.*) /v1/$1 break;");
+    let own = snippet("if ($remote_addr = 10.0.0.5) { return 403; }");
+    assert_sites("", &[(&host, &own, [403, 200, 200])]);
+}
+
+#[test]
 fn an_allowlist_replaces_only_the_inherited_allowlist() {
     let own = "allowlist-source-range: [10.0.0.5, 192.0.2.1]";
     assert_sites(

@@ -99,7 +99,10 @@ fn predict(before: &str, after: &str) -> Vec<Value> {
 
 fn hosts_with_warning(gateway: &Gateway) -> BTreeSet<String> {
     let mut hosts = BTreeSet::new();
-    for found in gateway.api("diagnostics")["diagnostics"].as_array().unwrap() {
+    for found in gateway.api("diagnostics")["diagnostics"]
+        .as_array()
+        .unwrap()
+    {
         if found["reason"] == "GuardRemoved" {
             let named = found["hosts"].as_array().into_iter().flatten();
             hosts.extend(named.map(|host| host.as_str().unwrap().to_owned()));
@@ -133,7 +136,9 @@ fn round(seed: u64, violations: &mut Violations, opening_edits: &mut BTreeSet<&'
     let edits: Vec<_> = after.iter_mut().map(|host| host.edit(rng)).collect();
 
     // The warning for this host shows that the gateway has judged the whole edit.
-    before.push(Host::marker(json!({"allowlist-source-range": "10.0.0.0/8"})));
+    before.push(Host::marker(
+        json!({"allowlist-source-range": "10.0.0.0/8"}),
+    ));
     after.push(Host::marker(json!({})));
     let [old, new] = [&before, &after].map(|it| common.clone() + &manifests(it, &servers));
 
@@ -193,5 +198,8 @@ fn an_edit_that_opens_a_path_is_listed_and_reported() {
         round(seed, &mut violations, &mut opening_edits);
     }
     violations.assert_none();
-    assert!(opening_edits.len() >= 3, "only {opening_edits:?} opened a path");
+    assert!(
+        opening_edits.len() >= 3,
+        "only {opening_edits:?} opened a path"
+    );
 }

@@ -76,8 +76,14 @@ impl BypassSearch<'_> {
 
         let name = Some(self.name);
         let deciding = listener.for_handshake(name)?;
-        let used = self.prober.snapshot.https_policy(Some(listener), Some(deciding));
-        let needed = self.prober.snapshot.https_policy(Some(listener), Some(host));
+        let used = self
+            .prober
+            .snapshot
+            .https_policy(Some(listener), Some(deciding));
+        let needed = self
+            .prober
+            .snapshot
+            .https_policy(Some(listener), Some(host));
 
         // The cases go from worst to least harmful: the wrong client certificate, suites that the
         // route refuses, and fewer suites than it asked for. The last only counts if the host sets
@@ -161,7 +167,8 @@ impl BypassSearch<'_> {
             self.rule(visit.route()?)
         );
         Some(
-            warning(object_of(author), Reason::GuardOutranked, message).with_effect(Effect::Unguarded),
+            warning(object_of(author), Reason::GuardOutranked, message)
+                .with_effect(Effect::Unguarded),
         )
     }
 }

@@ -33,7 +33,10 @@ impl BypassSearch<'_> {
         };
 
         let examples = Examples::new([host]);
-        for (kind, rule) in forwarding.iter().filter(|(_, rule)| rule.restricts_access()) {
+        for (kind, rule) in forwarding
+            .iter()
+            .filter(|(_, rule)| rule.restricts_access())
+        {
             if self.is_done() {
                 return;
             }
@@ -95,14 +98,20 @@ impl BypassSearch<'_> {
             );
             let finding = Finding::warning(Reason::GuardOutranked, message);
             let finding = finding.with_effect(Effect::Unguarded);
-            self.found.insert(finding.at(object_of(rule), self.field(rule)));
+            self.found
+                .insert(finding.at(object_of(rule), self.field(rule)));
             return true;
         }
         false
     }
 
     /// Returns the visit and the path that the backend gets, if `rule` forwards the example.
-    fn forwarded_by(&self, site: SiteKey, rule: &Route, example: &Example) -> Option<(Visit, String)> {
+    fn forwarded_by(
+        &self,
+        site: SiteKey,
+        rule: &Route,
+        example: &Example,
+    ) -> Option<(Visit, String)> {
         let visit = self.prober.visit(Port::Tcp(site), self.name, example)?;
         let Fate::Forwarded(Some(path)) = &visit.fate else {
             return None;

@@ -44,8 +44,8 @@ fn is_as_strict(new: &CheckRule<'_>, old: &CheckRule<'_>) -> bool {
             _ => new == old,
         },
         (CheckRule::Claim(new), CheckRule::Claim(old)) => {
-            let has_fewer_values = !new.any_of.is_empty()
-                && new.any_of.iter().all(|value| old.any_of.contains(value));
+            let has_fewer_values =
+                !new.any_of.is_empty() && new.any_of.iter().all(|value| old.any_of.contains(value));
             new.name == old.name && (old.any_of.is_empty() || has_fewer_values)
         }
         (CheckRule::Addresses(new), CheckRule::Addresses(old)) => {
@@ -133,7 +133,9 @@ impl AddressRule<'_> {
     /// Returns the first address of each range in which [`Self::admits`] has one answer.
     fn boundaries(&self) -> impl Iterator<Item = IpAddr> {
         let (lists, blocks) = match *self {
-            Self::Allowlist(networks) | Self::Denylist(networks) => ([Some(networks), None], &[][..]),
+            Self::Allowlist(networks) | Self::Denylist(networks) => {
+                ([Some(networks), None], &[][..])
+            }
             Self::Directives(blocks) => ([None, None], blocks),
             Self::Named(sources, blocks) => {
                 let allowed = sources.and_then(|it| it.allowed());
@@ -145,6 +147,8 @@ impl AddressRule<'_> {
         let named = blocks.iter().flat_map(|block| block.access.networks());
         let lowest = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
         let networks = listed.chain(named);
-        lowest.into_iter().chain(networks.flat_map(|it: IpNet| boundaries(&it)))
+        lowest
+            .into_iter()
+            .chain(networks.flat_map(|it: IpNet| boundaries(&it)))
     }
 }

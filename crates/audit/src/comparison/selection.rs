@@ -53,7 +53,10 @@ impl<'a> Scene<'a> {
 
     /// Whether only single rules can differ.
     pub fn has_same_frame(&self, other: &Self) -> bool {
-        let guards = |it: &Self| it.listener.map(|it| (it.guards.clone(), it.filters.clone()));
+        let guards = |it: &Self| {
+            it.listener
+                .map(|it| (it.guards.clone(), it.filters.clone()))
+        };
         let has_same_listener = guards(self).zip(guards(other)).is_some_and(|(own, other)| {
             own.1 == other.1 && are_alike(own.0.iter(), other.0.iter())
         });
@@ -72,7 +75,10 @@ fn has_same_options(old: &HostConfig, new: &HostConfig) -> bool {
         && (&old.snippet, &old.client_auth) == (&new.snippet, &new.client_auth)
         && suites(old) == suites(new)
         && are_alike(old.location_route.iter(), new.location_route.iter())
-        && are_alike(old.guest_location_routes.iter(), new.guest_location_routes.iter())
+        && are_alike(
+            old.guest_location_routes.iter(),
+            new.guest_location_routes.iter(),
+        )
 }
 
 /// Whether these routes take the same requests through the same guards to the same backends.
@@ -89,8 +95,10 @@ fn are_alike<'r>(
             && own.client_rules == other.client_rules
             && own.location_guards == other.location_guards
     };
-    old.all(|old| new.next().is_some_and(|new| Arc::ptr_eq(old, new) || is_alike(old, new)))
-        && new.next().is_none()
+    old.all(|old| {
+        new.next()
+            .is_some_and(|new| Arc::ptr_eq(old, new) || is_alike(old, new))
+    }) && new.next().is_none()
 }
 
 type HostRule<'a> = (&'a HostConfig, PathMatch, &'a Arc<Route>);
@@ -98,12 +106,17 @@ type HostRule<'a> = (&'a HostConfig, PathMatch, &'a Arc<Route>);
 /// Returns the rules of `host` for the paths where `other` has different ones.
 fn differing_rules<'a>(host: &'a HostConfig, other: &HostConfig) -> Vec<HostRule<'a>> {
     let entries = other.routes.entries();
-    let known: HashMap<_, _> = entries.map(|(kind, path, first)| ((kind, path), first)).collect();
+    let known: HashMap<_, _> = entries
+        .map(|(kind, path, first)| ((kind, path), first))
+        .collect();
 
     let mut differing = Vec::new();
     for (kind, path, first) in host.routes.entries() {
         let own = Route::with_alternatives(first);
-        let others = known.get(&(kind, path)).into_iter().flat_map(|it| Route::with_alternatives(it));
+        let others = known
+            .get(&(kind, path))
+            .into_iter()
+            .flat_map(|it| Route::with_alternatives(it));
         if !are_alike(own, others) {
             differing.extend(Route::with_alternatives(first).map(|rule| (host, kind, rule)));
         }
@@ -118,19 +131,29 @@ pub fn examples<'a>(
     takes_all: bool,
 ) -> impl Iterator<Item = SelectedExample> {
     // Ingresses have the same host on both of their ports.
-    let mut hosts = Vec::from_iter(scenes.iter().flatten().flat_map(|it| it.hosts.iter().copied()));
+    let mut hosts = Vec::from_iter(
+        scenes
+            .iter()
+            .flatten()
+            .flat_map(|it| it.hosts.iter().copied()),
+    );
     hosts.sort_by_key(|host| Arc::as_ptr(host));
     hosts.dedup_by_key(|host| Arc::as_ptr(host));
 
     let mut selected = Vec::new();
-    let pairs = scenes.iter().flat_map(|[old, new]| old.hosts.iter().zip(&new.hosts));
+    let pairs = scenes
+        .iter()
+        .flat_map(|[old, new]| old.hosts.iter().zip(&new.hosts));
     for (old, new) in pairs.filter(|(old, new)| !takes_all && !Arc::ptr_eq(old, new)) {
         selected.extend(differing_rules(old, new));
         selected.extend(differing_rules(new, old));
     }
 
     // A regular expression can take some requests from any rule or location.
-    let takes_all = takes_all || selected.iter().any(|(_, kind, _)| *kind == PathMatch::Pattern);
+    let takes_all = takes_all
+        || selected
+            .iter()
+            .any(|(_, kind, _)| *kind == PathMatch::Pattern);
     let mut ready = Vec::new();
     let maker = Examples::new(hosts.iter().copied());
     if takes_all {
@@ -142,10 +165,24 @@ pub fn examples<'a>(
         }
     }
     for (host, _, rule) in &selected {
-        let own = rule.policy.snippet.as_deref().map_or_else(Vec::new, locations_in);
-        let of_guest = rule.guest_server().map_or_else(Vec::new, |it| locations_in(it));
-        let is_first = host.routes.iter().last().is_some_and(|it| Arc::ptr_eq(it, rule));
-        let of_host = if takes_all && is_first { locations(host) } else { Vec::new() };
+        let own = rule
+            .policy
+            .snippet
+            .as_deref()
+            .map_or_else(Vec::new, locations_in);
+        let of_guest = rule
+            .guest_server()
+            .map_or_else(Vec::new, |it| locations_in(it));
+        let is_first = host
+            .routes
+            .iter()
+            .last()
+            .is_some_and(|it| Arc::ptr_eq(it, rule));
+        let of_host = if takes_all && is_first {
+            locations(host)
+        } else {
+            Vec::new()
+        };
         for location in own.into_iter().chain(of_guest).chain(of_host) {
             let example = maker.for_location(location);
             ready.extend(example.map(|it| select(it, location.path.as_str(), rule)));
@@ -156,14 +193,17 @@ pub fn examples<'a>(
         let mut all = Vec::new();
         for (example, _) in maker.for_rule(host, kind, rule) {
             // The path may have been guarded, or be public now, only for some methods or headers.
-            let rivals = hosts.iter().flat_map(|host| host.routes.find_all(&example.path));
+            let rivals = hosts
+                .iter()
+                .flat_map(|host| host.routes.find_all(&example.path));
             let rivals = rivals.flat_map(Route::with_alternatives);
             for rival in rivals.filter(|rival| rival.conditional.is_some()) {
                 all.extend(example.clone().meeting(rival));
             }
             all.push(example);
         }
-        all.into_iter().map(|example| select(example, &rule.path, rule))
+        all.into_iter()
+            .map(|example| select(example, &rule.path, rule))
     });
     ready.into_iter().chain(for_rules)
 }

@@ -52,7 +52,8 @@ impl ClosedBackends {
         };
 
         // The diagnostic names hosts, so it also changes when the routes to blocked backends do.
-        let mut changed = changes.affects_all || (!self.closed.is_empty() && changes.has_new_routes);
+        let mut changed =
+            changes.affects_all || (!self.closed.is_empty() && changes.has_new_routes);
         for key in changes.backends(snapshot) {
             let addresses = match snapshot.clusters.get(&key) {
                 // A backend that is no longer in the snapshot has no addresses, which removes its

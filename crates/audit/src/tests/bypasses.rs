@@ -195,8 +195,9 @@ fn an_earlier_rule_does_not_hide_a_filter_of_the_same_route() {
         json!([{ "type": "ExternalAuth", "externalAuth": auth }]),
     );
     let reported = |rules| {
-        World::new(&[with(route("b", "/"), "spec/rules", rules)]).found("PathGuardedElsewhere")
-        .concat()
+        World::new(&[with(route("b", "/"), "spec/rules", rules)])
+            .found("PathGuardedElsewhere")
+            .concat()
     };
     let text = reported(json!([open, filtered]));
     assert!(text.contains("spec.rules[0]"), "{text}");
@@ -319,11 +320,7 @@ fn forwarding_snippet_location_shadows_guard() {
     ] {
         let world = World::new(&[root[0].clone(), snippet(text)]);
         assert_eq!(
-            [
-                world.found("GuardOutranked"),
-                world.found("SnippetRefused")
-            ]
-            .concat(),
+            [world.found("GuardOutranked"), world.found("SnippetRefused")].concat(),
             [""; 0],
             "{text}"
         );

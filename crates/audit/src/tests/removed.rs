@@ -47,7 +47,10 @@ fn a_removed_guard_warns_and_a_changed_value_is_only_listed() {
         (admins(), claims("sub")),
         (listed(), admin("/a")),
         (listed(), guarded(admin("/b"))),
-        (listed(), guarded(ingress_to("guarded", "b.test", "/a", "web"))),
+        (
+            listed(),
+            guarded(ingress_to("guarded", "b.test", "/a", "web")),
+        ),
         (guarded(admin("/ab")), listed()),
         (snippet("deny all;"), admin("/a")),
         (snippet("limit_except GET { deny all; }"), admin("/a")),
@@ -140,23 +143,35 @@ fn every_kind_of_route_is_compared() {
     let listener = |protocol, port| json!({ "name": "l", "protocol": protocol, "port": port });
     let passthrough = with(listener("TLS", 443), "tls/mode", json!("Passthrough"));
     let grpc = with(route_with("guarded", json!({})), "kind", json!("GRPCRoute"));
-    let ports = json!([{ "name": "a", "port": 80 }, { "name": "b", "port": 80, "protocol": "UDP" }]);
+    let ports =
+        json!([{ "name": "a", "port": 80 }, { "name": "b", "port": 80, "protocol": "UDP" }]);
 
     for (gateway, route) in [
         (gateway(None), route("guarded", "/a")),
         (gateway(None), grpc),
-        (gateway(None), annotated(admin("/"), "ssl-passthrough", "true")),
+        (
+            gateway(None),
+            annotated(admin("/"), "ssl-passthrough", "true"),
+        ),
         relay(Kind::TlsRoute, passthrough),
         relay(Kind::TcpRoute, listener("TCP", 5432)),
         relay(Kind::UdpRoute, listener("UDP", 5353)),
     ] {
         let service = with(service("web"), "spec/ports", ports.clone());
         let world = World::new(&[service.clone(), gateway.clone(), guarded(route.clone())]);
-        assert_eq!(judge(world, &route), (vec!["allowlist".into()], true), "{route}");
+        assert_eq!(
+            judge(world, &route),
+            (vec!["allowlist".into()], true),
+            "{route}"
+        );
 
         if route["kind"] != "Ingress" {
             let world = World::new(&[service, guarded(gateway.clone()), route.clone()]);
-            assert_eq!(judge(world, &gateway), (vec!["allowlist".into()], true), "{route}");
+            assert_eq!(
+                judge(world, &gateway),
+                (vec!["allowlist".into()], true),
+                "{route}"
+            );
         }
     }
 }
@@ -175,7 +190,7 @@ fn a_filter_that_leaves_a_listener_warns() {
 #[test]
 fn a_shorter_blocklist_is_listed() {
     let blocking = |agents: &[&str]| Settings {
-        block_user_agents: agents.iter().map(|it| it.parse().unwrap()).collect(),
+        block_user_agents: serde_json::from_value(json!(agents)).unwrap(),
         ..Settings::default()
     };
     let mut world = World::new(&[ingress("b", "/")]);

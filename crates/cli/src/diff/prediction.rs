@@ -157,7 +157,10 @@ fn opened_routes(before: &Snapshot, after: &Snapshot) -> Vec<OpenedRoute> {
     let mut opened = BTreeMap::new();
     for loss in comparison::opened(before, after) {
         let target = match (loss.path, loss.port) {
-            (Some(path), _) => ClientTarget::Path { host: loss.host, path },
+            (Some(path), _) => ClientTarget::Path {
+                host: loss.host,
+                path,
+            },
             (None, Port::Tcp(site)) => ClientTarget::Port(ListeningPort::of_site(site, after)),
             (None, Port::Udp(address)) => ClientTarget::Port(ListeningPort {
                 transport: PortTransport::Udp,
@@ -165,11 +168,18 @@ fn opened_routes(before: &Snapshot, after: &Snapshot) -> Vec<OpenedRoute> {
             }),
         };
         let entry = opened.entry(target.clone()).or_insert(OpenedRoute {
-            route: ExaminedRoute { target, object: loss.object },
+            route: ExaminedRoute {
+                target,
+                object: loss.object,
+            },
             lost: BTreeSet::new(),
             changed: BTreeSet::new(),
         });
-        let guards = if loss.is_removed { &mut entry.lost } else { &mut entry.changed };
+        let guards = if loss.is_removed {
+            &mut entry.lost
+        } else {
+            &mut entry.changed
+        };
         guards.insert(loss.guard);
     }
     opened.into_values().collect()
@@ -179,7 +189,12 @@ impl fmt::Display for OpenedRoute {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let lost = self.lost.iter().map(|guard| format!("{guard} removed"));
         let changed = self.changed.iter().map(|guard| format!("{guard} changed"));
-        write!(f, "{}: {}", self.route, Vec::from_iter(lost.chain(changed)).join(", "))
+        write!(
+            f,
+            "{}: {}",
+            self.route,
+            Vec::from_iter(lost.chain(changed)).join(", ")
+        )
     }
 }
 

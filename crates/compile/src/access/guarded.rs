@@ -36,9 +36,8 @@ pub fn warning(
     winner: impl Display,
     advice: &str,
 ) -> Diagnostic {
-    let message = format!(
-        "The {guard} for {requests} is bypassed: {winner} takes precedence. {advice}."
-    );
+    let message =
+        format!("The {guard} for {requests} is bypassed: {winner} takes precedence. {advice}.");
     Diagnostic::new(
         Severity::Warning,
         object,

@@ -5,8 +5,8 @@
 
 use portcullis_base::clock::now;
 use portcullis_base::diagnostics::Reason;
-use portcullis_settings::load::removed_restrictions;
 use portcullis_settings::field::display;
+use portcullis_settings::load::removed_restrictions;
 use portcullis_settings::reload::{Applied, SettingsReload};
 use portcullis_settings::{ChangeClass, SettingChange};
 

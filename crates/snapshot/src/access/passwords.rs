@@ -124,7 +124,8 @@ impl Users {
     pub fn is_within(&self, other: &Self) -> bool {
         let mut users = self.by_name.iter();
         self == other
-            || self.digests.is_empty() && users.all(|(name, it)| other.by_name.get(name) == Some(it))
+            || self.digests.is_empty()
+                && users.all(|(name, it)| other.by_name.get(name) == Some(it))
     }
 
     fn add_to_content(&mut self, name: &[u8], entry: &[u8]) {

@@ -496,7 +496,9 @@ impl Snapshot {
     /// Returns the two ports of Ingresses, and then the other TCP ports of Gateways.
     pub fn sites(&self) -> impl Iterator<Item = SiteKey> {
         let own = self.gateways.0.keys().filter(|site| !site.has_ingresses());
-        [SiteKey::Http, SiteKey::Https].into_iter().chain(own.copied())
+        [SiteKey::Http, SiteKey::Https]
+            .into_iter()
+            .chain(own.copied())
     }
 
     /// Whether the connections to `site` start with a TLS handshake.

@@ -189,7 +189,8 @@ impl RoutePolicy {
         // Several objects can have the same location, and one of them may be the only one with
         // guards.
         let first = authors.clone().next();
-        let is_guarded = |it: &&LocationGuards| !it.authentication.is_empty() || it.sources.is_some();
+        let is_guarded =
+            |it: &&LocationGuards| !it.authentication.is_empty() || it.sources.is_some();
         authors.find(is_guarded).or(first)
     }
 

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use portcullis_base::diagnostics::Reason;
 use portcullis_base::names::object::{PASSWORD_FILE, is_subdomain};
+use portcullis_snippets::script::ScriptStatement;
 use portcullis_snippets::syntax::directives;
 use portcullis_snippets::{BlockContext, Snippet, SnippetOrigin};
 use portcullis_store::annotations::{Annotation, is_for_services, rows};
@@ -299,17 +300,30 @@ fn with_inherited_guards(own: &str, outer: &str) -> String {
         return own.to_owned();
     }
 
-    let origin = SnippetOrigin::Annotation {
-        namespace: "default",
-        variables: &Snippet::variables_in(outer),
+    let has = |text: &str, test: fn(&ScriptStatement) -> bool| {
+        parse_snippet(text).is_some_and(|it| it.statements.iter().any(test))
     };
-    match Snippet::parse(outer, BlockContext::Route, origin) {
-        Ok(parsed) if !parsed.may_stop_request() => format!("{own}\n{}", access_lines(outer)),
+    let hides_return = has(outer, ScriptStatement::may_break)
+        && has(own, ScriptStatement::may_return)
+        && !has(own, ScriptStatement::may_break);
+
+    match parse_snippet(outer) {
+        Some(parsed) if !parsed.may_stop_request() => format!("{own}\n{}", access_lines(outer)),
+        // The inherited `break` would skip the path's own `return`.
+        Some(_) if hides_return => format!("{own}\n{outer}"),
         // A condition can depend on any line before it, so the whole snippet runs first. An invalid
         // one may have been meant to deny, and closes the path too. The first matching `allow` or
         // `deny` decides, so those of the path are repeated in front.
         _ => format!("{own_lines}{outer}\n{own}"),
     }
+}
+
+fn parse_snippet(text: &str) -> Option<Snippet> {
+    let origin = SnippetOrigin::Annotation {
+        namespace: "default",
+        variables: &Snippet::variables_in(text),
+    };
+    Snippet::parse(text, BlockContext::Route, origin).ok()
 }
 
 /// Validates the options of an entry that has inherited its parent's, and builds its site.

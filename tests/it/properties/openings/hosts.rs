@@ -221,7 +221,9 @@ impl Host {
             _ if guards.contains(guard) => false,
             Guard::Filter => self.form == Form::HttpRoutes,
             // A site has these on its host.
-            Guard::ServerRules | Guard::DenyingLocation => position == 0 || self.form != Form::Sites,
+            Guard::ServerRules | Guard::DenyingLocation => {
+                position == 0 || self.form != Form::Sites
+            }
             // Both are sent in `Authorization`.
             Guard::Password => !guards.contains(&Guard::Token),
             Guard::Token => !guards.contains(&Guard::Password),
@@ -323,7 +325,10 @@ impl Host {
             Guard::Token => {
                 append("jwt-issuer", "https://login.shop.test");
                 append("jwt-audiences", "shop");
-                append("jwt-jwks-url", "http://guard.default.svc.cluster.local/keys");
+                append(
+                    "jwt-jwks-url",
+                    "http://guard.default.svc.cluster.local/keys",
+                );
             }
             Guard::AuthUrl => append("auth-url", "http://guard.default.svc.cluster.local/"),
             Guard::Filter => {}

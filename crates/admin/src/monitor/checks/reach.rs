@@ -91,11 +91,7 @@ impl HostChecks<'_> {
     }
 
     /// Reports a redirect whose target does not serve the host, or redirects to itself.
-    fn broken_redirect(
-        &self,
-        host: &HostPattern,
-        hop: &HttpsHop,
-    ) -> Option<ServingProblem> {
+    fn broken_redirect(&self, host: &HostPattern, hop: &HttpsHop) -> Option<ServingProblem> {
         let snapshot = &*self.configuration.snapshot;
         let problem = |rule: &Route, symptom, fault: &str, action| {
             let object = ObjectRef::new(rule.kind, &rule.owner);
@@ -165,7 +161,9 @@ fn https_redirects(prober: &Prober, host: &ServedHost, name: &str) -> Vec<HttpsH
                     || !rules.has_tls && rules.wants_https(rule)
             });
             let followed = redirecting.take(MAX_FOLLOWED);
-            hops.extend(followed.filter_map(|(_, rule)| hop_at(prober, site, &host.pattern, &rule.path)));
+            hops.extend(
+                followed.filter_map(|(_, rule)| hop_at(prober, site, &host.pattern, &rule.path)),
+            );
         }
     }
     hops

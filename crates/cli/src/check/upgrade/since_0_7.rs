@@ -19,8 +19,8 @@ pub(super) fn changes(examined: &OfflineGateway) -> Vec<Diagnostic> {
     let mut found = Vec::new();
     for diagnostic in &examined.diagnostics {
         if let Some(object) = &diagnostic.object
-            && let Some(message) =
-                of_stricter_guard(diagnostic).or_else(|| of_unenforced_guard(examined, object, diagnostic))
+            && let Some(message) = of_stricter_guard(diagnostic)
+                .or_else(|| of_unenforced_guard(examined, object, diagnostic))
         {
             found.push(changed(examined, object.clone(), message));
         }
@@ -85,7 +85,7 @@ pub(super) fn of_site(
 
     (is_below_rules || is_below_server || has_two_lists).then_some(
         "the site's own snippet and address lists no longer replace the snippets and denylists \
-         above it. A location or a break in such a snippet can skip the site's own rules. To drop \
+         above it. A location in such a snippet can skip the site's own rules. To drop \
          that snippet, write allow all; in the site's",
     )
 }

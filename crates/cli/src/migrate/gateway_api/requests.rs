@@ -90,7 +90,11 @@ impl ServedExamples {
                 }
             }
         }
-        Self { served, dead_ends, shared }
+        Self {
+            served,
+            dead_ends,
+            shared,
+        }
     }
 
     /// Returns the first example that gets 404 from `converted`, instead of a redirect to an error.

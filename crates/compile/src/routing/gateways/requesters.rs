@@ -132,7 +132,11 @@ impl GatewayState {
 
     /// Returns the listeners that terminate TLS for `host`: those with exactly that hostname, and
     /// wider ones that have a route for it.
-    pub(crate) fn tls_users<'a>(&'a self, host: &HostPattern, snapshot: &'a Snapshot) -> Vec<TlsUser<'a>> {
+    pub(crate) fn tls_users<'a>(
+        &'a self,
+        host: &HostPattern,
+        snapshot: &'a Snapshot,
+    ) -> Vec<TlsUser<'a>> {
         // Each listener is paired with whether its route opts out of a spare, a certificate that is
         // issued in advance as a backup.
         let mut listeners = Vec::new();

@@ -84,7 +84,15 @@ impl World {
         let candidate =
             AdmissionCandidate::take(&mut review, &AnnotationOptions::new(&self.settings));
         candidate
-            .map(|it| judge(it, &mut self.store, (&self.compiled, &self.auditor), &self.settings, NOW))
+            .map(|it| {
+                judge(
+                    it,
+                    &mut self.store,
+                    (&self.compiled, &self.auditor),
+                    &self.settings,
+                    NOW,
+                )
+            })
             .unwrap_or_default()
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use portcullis_snapshot::access::client_addresses::{SourceRanges, verdict};
 use portcullis_snapshot::routing::hosts::Route;
 use portcullis_snippets::Snippet;
-use portcullis_snippets::access_rules::Satisfy;
+use portcullis_snippets::access_rules::{AccessRules, Satisfy};
 use smallvec::SmallVec;
 
 use crate::pipeline::receive::request::ClientRequest;
@@ -70,8 +70,10 @@ fn match_address(
         return AddressMatch::DeniedByHost;
     }
 
-    let (sources, blocks) = applicable(route, scripted);
-    let listing = |address| verdict(sources.map(Arc::as_ref), blocks.iter().copied(), address);
+    let listing = |address| {
+        let (sources, blocks) = applicable(route, scripted, |it| it.outcome(address).is_some());
+        verdict(sources.map(Arc::as_ref), blocks, address)
+    };
 
     // If the client has several possible addresses, the least favorable one counts.
     let address = &request.visitor().address;
@@ -85,11 +87,12 @@ fn match_address(
 }
 
 /// Returns the address lists that apply to a request, and the blocks whose `allow` and `deny` rules
-/// do, the innermost first.
+/// do, the innermost first. `decides` says whether a location's rules name the client.
 #[inline]
 pub fn applicable<'a>(
     route: &'a Route,
     scripted: Option<&'a SnippetState>,
+    decides: impl Fn(&AccessRules) -> bool,
 ) -> (Option<&'a Arc<SourceRanges>>, SmallVec<&'a Arc<Snippet>, 3>) {
     let sources = route.policy.sources.as_ref();
     let mut blocks = SmallVec::new();
@@ -108,7 +111,9 @@ pub fn applicable<'a>(
         if inherits {
             blocks.extend(scripted.guest_server.iter().chain(&scripted.host));
         }
-        return (sources.or(base.sources.as_ref()), blocks);
+        let is_decided = scripted.locations.iter().any(|it| decides(&it.access));
+        let inherited = base.sources.as_ref().filter(|_| !is_decided);
+        return (sources.or(inherited), blocks);
     }
 
     // As in nginx, a route's rules replace its host's.

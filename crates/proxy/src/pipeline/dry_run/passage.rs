@@ -51,7 +51,9 @@ impl AppliedRules {
     fn new(route: Arc<Route>, scripted: &SnippetState) -> Self {
         let innermost = scripted.locations.last().or(route.policy.snippet.as_ref());
         let servers = scripted.host.iter().chain(&scripted.guest_server);
-        let (sources, blocks) = addresses::applicable(&route, Some(scripted));
+
+        // A list that a location lifts for some clients no longer counts as a check.
+        let (sources, blocks) = addresses::applicable(&route, Some(scripted), |it| it.may_allow());
         Self {
             sources: sources.cloned(),
             address_blocks: blocks.into_iter().cloned().collect(),
@@ -91,7 +93,9 @@ impl ClientConnection {
         let any_rule = || host.as_ref()?.routes.iter().last().cloned();
         let route = route.or_else(|| any_rule().filter(|_| is_in_location));
         Passage {
-            applied: route.map(|it| AppliedRules::new(it, &scripted)).unwrap_or_default(),
+            applied: route
+                .map(|it| AppliedRules::new(it, &scripted))
+                .unwrap_or_default(),
             host,
             is_in_location,
             covering,

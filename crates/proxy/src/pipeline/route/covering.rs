@@ -30,11 +30,17 @@ pub fn apply(
     route: &mut Handle<Route>,
     context: &mut RequestContext<'_>,
 ) -> Result<Option<Arc<Route>>, Box<Refusal>> {
-    let Some(rule) = rule_for(view.request, view.snapshot, host, route, view.request.path()) else {
+    let Some(rule) = rule_for(
+        view.request,
+        view.snapshot,
+        host,
+        route,
+        view.request.path(),
+    ) else {
         return Ok(None);
     };
-    let (guards, scripted) = snippets::run_for_covering(view, host, rule)
-        .map_err(|refusal| refusal.by_route(rule))?;
+    let (guards, scripted) =
+        snippets::run_for_covering(view, host, rule).map_err(|refusal| refusal.by_route(rule))?;
 
     // A rule that is closed or has a fixed response forwards nothing, so it takes the request.
     if !guards.action.forwards() {
@@ -93,7 +99,10 @@ fn check_tls_listeners(
     let RouteView {
         request, snapshot, ..
     } = *view;
-    let Some(name) = request.host().filter(|_| !snapshot.is_tls(view.connection().site)) else {
+    let Some(name) = request
+        .host()
+        .filter(|_| !snapshot.is_tls(view.connection().site))
+    else {
         return Ok(());
     };
 
@@ -105,7 +114,10 @@ fn check_tls_listeners(
         paths.push(request.path().to_owned());
 
         for guarded in secure.serving(Some(name)) {
-            if let Some(rule) = paths.iter().find_map(|it| with_variants(guarded, it, rule_at)) {
+            if let Some(rule) = paths
+                .iter()
+                .find_map(|it| with_variants(guarded, it, rule_at))
+            {
                 return Err(refuse_plain_http(view, site, rule).by_route(rule));
             }
         }

@@ -115,7 +115,10 @@ fn check_all(
     }
 
     // A covering rule judges the path as it was sent, so it cannot run for another reading.
-    if others.iter().any(|path| served.other_covering(path).is_some()) {
+    if others
+        .iter()
+        .any(|path| served.other_covering(path).is_some())
+    {
         return Err(hidden_path());
     }
 
@@ -306,7 +309,8 @@ impl<'a> ServedRequest<'a> {
     /// Returns the rule that covers `path`, unless it also covers the request's own path.
     fn other_covering(&self, path: &str) -> Option<&'a Arc<Route>> {
         let route = self.forwarding.unwrap_or(self.rule);
-        let rule_for = |path| covering::rule_for(self.request, self.snapshot, self.host, route, path);
+        let rule_for =
+            |path| covering::rule_for(self.request, self.snapshot, self.host, route, path);
         let rule = rule_for(path)?;
         let is_applied = rule_for(self.request.path()).is_some_and(|own| Arc::ptr_eq(own, rule));
         (!is_applied).then_some(rule)
@@ -391,7 +395,10 @@ impl<'a> ServedRequest<'a> {
             || !self.guarded_variants(path, &others).is_empty();
 
         let mut paths = others.iter().map(String::as_str).chain([path]);
-        if paths.clone().any(|path| self.hidden_rules(path).next().is_some()) {
+        if paths
+            .clone()
+            .any(|path| self.hidden_rules(path).next().is_some())
+        {
             return Err(hidden_value());
         }
         Ok(is_hidden || paths.any(|path| self.other_covering(path).is_some()))

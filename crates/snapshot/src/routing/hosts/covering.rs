@@ -84,7 +84,12 @@ impl HostConfig {
         }
 
         // With its slash, `/admin/*` is longer than `/admin`, except for that page itself.
-        for first in self.guard_index.starred.iter().flat_map(|it| it.find_all(path)) {
+        for first in self
+            .guard_index
+            .starred
+            .iter()
+            .flat_map(|it| it.find_all(path))
+        {
             let rule = Route::for_request(first, head, &mut None);
             longer.extend(rule.map(|rule| (path.len().min(rule.path.len() - 1), rule)));
         }
@@ -130,7 +135,10 @@ impl Listener {
         request: &ForwardedRequest<'_, B>,
     ) -> Option<&Arc<Route>> {
         let host = self.find(Some(name), request.path, request.head)?.host;
-        let passed = request.route.guards().chain(plain.guards_before(request.route));
+        let passed = request
+            .route
+            .guards()
+            .chain(plain.guards_before(request.route));
 
         // A rate limit alone is no reason to turn plain HTTP away.
         let is_lost = |guard: Guard<'_>| {
@@ -139,7 +147,11 @@ impl Listener {
                 && passed.clone().all(|passed| passed != guard)
         };
         let is_guarded = |rule: &Route| rule.guards().chain(host.guards_before(rule)).any(is_lost);
-        host.longer_rule(request, plain.routes.stem(&request.route.path).len(), is_guarded)
+        host.longer_rule(
+            request,
+            plain.routes.stem(&request.route.path).len(),
+            is_guarded,
+        )
     }
 }
 
