@@ -166,6 +166,7 @@ fn every_kind_of_route_is_compared() {
         );
 
         if route["kind"] != "Ingress" {
+            let gateway = annotated(gateway, "apply-to-routes", "true");
             let world = World::new(&[service, guarded(gateway.clone()), route.clone()]);
             assert_eq!(
                 judge(world, &gateway),
@@ -189,16 +190,16 @@ fn a_filter_that_leaves_a_listener_warns() {
 
 #[test]
 fn a_shorter_blocklist_is_listed() {
-    let blocking = |agents: &[&str]| Settings {
-        block_user_agents: serde_json::from_value(json!(agents)).unwrap(),
+    let blocking = |networks: &[&str]| Settings {
+        block_cidrs: networks.iter().map(|it| it.parse().unwrap()).collect(),
         ..Settings::default()
     };
     let mut world = World::new(&[ingress("b", "/")]);
-    world.set(blocking(&["one"]));
+    world.set(blocking(&["10.0.0.0/8"]));
     let shorter = world.compiled.snapshot.clone();
-    world.set(blocking(&["one", "two"]));
+    world.set(blocking(&["10.0.0.0/8", "192.0.2.0/24"]));
     let longer = &world.compiled.snapshot;
 
     assert!(opened(&shorter, longer).is_empty());
-    assert_eq!(opened(longer, &shorter)[0].guard, "block-user-agents");
+    assert_eq!(opened(longer, &shorter)[0].guard, "block-cidrs");
 }
