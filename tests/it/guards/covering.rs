@@ -15,6 +15,8 @@ use crate::properties::objects::{gateway_class, listeners, yaml};
 const HOST: &str = "a.example";
 const KEY: &str = "0123456789-key-of-ann";
 const AUTH_URL: &str = "http://guard.default.svc.cluster.local/";
+/// On a host with a pattern, the longest path text wins. This one outranks the guarded paths.
+const API: &str = "/api(/v1|/v2)?(/|$)(.*)";
 const OFFICE: (&str, &str) = ("allowlist-source-range", "10.0.0.0/8");
 
 struct Services {
@@ -122,7 +124,7 @@ fn each_guard_covers_its_path_against_a_shorter_pattern() {
     };
     let snippet = |name, text| guarded(name, ("configuration-snippet", text));
     let token = guarded("token", ("jwt-issuer", &issuer.url));
-    let api = pattern("api", "/api(/|$)(.*)", "web").own_annotation("rewrite-target", "/v1/$2");
+    let api = pattern("api", API, "web").own_annotation("rewrite-target", "/v1/$3");
     let gateway = services
         .setup()
         .ingress(&api)
@@ -184,7 +186,7 @@ fn no_spelling_gets_past_a_covering_guard() {
     let services = Services::start();
     let gateway = services
         .setup()
-        .ingress(&pattern("api", "/api(/|$)(.*)", "web"))
+        .ingress(&pattern("api", API, "web"))
         .ingress(&with_password(rule("admin", "/api/admin")))
         .start();
 
@@ -201,7 +203,7 @@ fn no_spelling_gets_past_a_covering_guard() {
         assert!(matches!(status(&gateway, path), 400 | 401), "{path}");
     }
     assert_eq!(services.web.lines(), [""; 0]);
-    for path in ["/api/administrator", "/api/items;a/1", "/api/a%2Fb"] {
+    for path in ["/api/items", "/api/items;a/1", "/api/a%2Fb"] {
         assert_eq!(status(&gateway, path), 200, "{path}");
     }
 }
@@ -212,7 +214,7 @@ fn the_guards_of_both_rules_must_pass() {
     let key = |ingress: Ingress| ingress.own_annotation("api-key-secret", "keys");
     let gateway = services
         .setup()
-        .ingress(&key(pattern("api", "/api/.*", "web")))
+        .ingress(&key(pattern("api", API, "web")))
         .ingress(&with_password(rule("admin", "/api/admin")))
         .ingress(&with_password(key(rule("both", "/api/both"))))
         .start();
@@ -403,7 +405,7 @@ fn with_the_prefix_of_ingress_nginx_a_location_stays_open_beside_its_own_guards(
 fn check_lists_the_guards_that_an_upgrade_extends() {
     let folder = tempfile::tempdir().unwrap();
     let manifests = [
-        pattern("api", "/api/.*", "web").yaml(),
+        pattern("api", API, "web").yaml(),
         rule("admin", "/api/admin")
             .own_annotation(OFFICE.0, OFFICE.1)
             .yaml(),
