@@ -351,7 +351,9 @@ impl BypassSearch<'_> {
         rule: &Arc<Route>,
         visit: &Visit,
     ) -> Option<Diagnostic> {
-        let winner = visit.route().filter(|_| visit.is_forwarded())?;
+        let winner = visit
+            .route()
+            .filter(|_| visit.is_forwarded() && !visit.is_served_by(rule))?;
         if !(rule.backends().iter()).any(|key| winner.is_in_front_of(&key.service)) {
             return None;
         }

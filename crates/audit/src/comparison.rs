@@ -11,6 +11,7 @@ use portcullis_base::names::HostPattern;
 use portcullis_base::work;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::gateways::ListenerMode;
+use portcullis_snapshot::routing::solvers::Http01Token;
 
 use self::selection::{Scene, SelectedExample};
 use crate::checks::Checks;
@@ -34,6 +35,8 @@ pub struct Loss {
     pub is_removed: bool,
     /// A backend gets the requests. Otherwise their route fails closed for now.
     pub(crate) is_open: bool,
+    /// The check was the closure of a route whose guard could not be enforced.
+    pub(crate) was_closed: bool,
     pub(crate) example: Example,
     /// How many checks of this kind the example met.
     pub(crate) count: usize,
@@ -135,7 +138,12 @@ impl<'a> Comparison<'a> {
         port: Port,
         selected: &SelectedExample,
     ) -> Vec<Loss> {
+        // The path of an ACME challenge is meant to be public.
         let example = &selected.example;
+        if Http01Token::of_path(&example.path).is_some() {
+            return Vec::new();
+        }
+
         let new = self.after.visit(port, name, example);
         let Some(new) = new.filter(|it| it.is_forwarded() || it.fate == Fate::Closed) else {
             return Vec::new();
@@ -159,6 +167,7 @@ impl<'a> Comparison<'a> {
             guard,
             is_removed,
             is_open: new.is_forwarded(),
+            was_closed: old.fate == Fate::Closed,
             example: example.clone(),
             count,
             guarded_by: guarded_by.clone(),

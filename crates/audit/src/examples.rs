@@ -10,7 +10,7 @@ use portcullis_base::names::kind::Kind;
 use portcullis_base::regex::BoundedRegex;
 use portcullis_base::work;
 use portcullis_snapshot::routing::conditions::ValueMatch;
-use portcullis_snapshot::routing::hosts::covering::starred_prefix;
+use portcullis_snapshot::routing::hosts::guards::starred_prefix;
 use portcullis_snapshot::routing::hosts::{HostConfig, Route};
 use portcullis_snapshot::routing::paths::PathMatch;
 use portcullis_snippets::Snippet;

@@ -74,6 +74,11 @@ impl Auditor {
         compiled
     }
 
+    /// Makes the first run compare with `earlier`, a configuration that an earlier process served.
+    pub fn start_from(&mut self, earlier: Snapshot) {
+        self.audited = Some(Arc::new(earlier));
+    }
+
     /// Notes what the next run must check. `compiled` is the result of `changes`.
     pub fn follow(&mut self, changes: &Changes, compiled: &Compiled) {
         let pending = &mut self.pending;

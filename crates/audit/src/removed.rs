@@ -44,6 +44,8 @@ struct RemovedGuard {
     example: Example,
     guard: String,
     count: usize,
+    /// The route failed closed, so the working guard has another name.
+    was_closed: bool,
     description: String,
     /// Otherwise the route fails closed, and the warning waits until it opens without the guard.
     is_open: bool,
@@ -155,7 +157,10 @@ impl RemovedGuard {
         let visit = edit
             .after
             .visit(self.port, &host.example_name(), &self.example)?;
-        (Checks::of_visit(&visit).count(&self.guard) < self.count).then(|| Self {
+        let checks = Checks::of_visit(&visit);
+        let is_back = checks.count(&self.guard) >= self.count
+            || self.was_closed && checks.0.iter().any(|check| check.identifies());
+        (!is_back).then(|| Self {
             is_open: visit.is_forwarded(),
             ..self.clone()
         })
@@ -192,6 +197,7 @@ impl Edit<'_> {
                     example: loss.example,
                     guard: loss.guard,
                     count: loss.count,
+                    was_closed: loss.was_closed,
                     is_open: loss.is_open,
                     since: now,
                 };

@@ -421,6 +421,11 @@ impl Store {
         std::mem::take(&mut self.changes)
     }
 
+    /// Undoes [`Self::take_changes`]. No event may have been applied since.
+    pub fn put_back(&mut self, changes: Changes) {
+        self.changes = changes;
+    }
+
     pub fn authorization_policies(&self) -> &PolicyTable<AuthorizationPolicy> {
         &self.authorization_policies
     }

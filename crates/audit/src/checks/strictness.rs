@@ -68,9 +68,9 @@ fn is_as_strict(new: &CheckRule<'_>, old: &CheckRule<'_>) -> bool {
 }
 
 fn accepts_no_other_certificate(new: &ClientAuth, old: &ClientAuth) -> bool {
-    // A rule without a check lacks its CA. Supplying one is no loss.
+    // A rule without a check lacks its CA, and refuses everyone.
     let (Some(new), Some(old)) = (new.check(), old.check()) else {
-        return true;
+        return new.check().is_none();
     };
     new.authorities.is_same(&old.authorities)
         && (new.verify == VerifyClient::On || new.verify == old.verify)

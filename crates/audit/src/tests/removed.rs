@@ -116,6 +116,15 @@ fn the_warning_for_a_typo_survives_a_restart_and_ends_with_the_fix() {
 }
 
 #[test]
+fn the_warning_for_a_closed_route_ends_with_a_working_guard() {
+    let mut world = beside_open(annotated(admin("/a"), "allowlist-source-range", "office"));
+    world.apply(&[admin("/a")]);
+    assert_eq!(world.found(REMOVED).len(), 1);
+    world.apply(&[guarded(admin("/a"))]);
+    assert_eq!(world.found(REMOVED), [""; 0]);
+}
+
+#[test]
 fn a_deleted_object_is_named_on_the_one_that_serves_its_path() {
     let mut world = beside_open(guarded(admin("/a")));
     world.delete(&admin("/a"));

@@ -127,7 +127,7 @@ fn of_guards(snapshot: &Snapshot, host: &HostConfig, route: &Route) -> Vec<&'sta
              public path needs one, use another name there",
         );
     }
-    if route.policy.location_guards.is_some() {
+    if route.policy.has_guarded_location() {
         found.push(
             "the locations in server-snippet require the guards of their object. \
              Move a public location to an object without them",

@@ -103,6 +103,8 @@ impl Control {
     fn apply_event(&mut self, event: Event) {
         self.handover.successor_state.record(&event, &self.settings);
         self.certificates.follow_event(&event);
+        self.config
+            .notice_edit_while_stopped(&event, &self.settings);
         self.config.apply(event);
     }
 

@@ -247,7 +247,7 @@ fn find(
 
     // A regular expression or a `location` may have taken the request from a longer, guarded rule.
     if host.guard_index.may_be_outranked
-        && let Some(rule) = covering::apply(view, host, &mut route, context)?
+        && let Some(rule) = covering::guard_pass::apply(view, host, &mut route, context)?
     {
         certificate.check_route(view, &rule)?;
         if may_answer {

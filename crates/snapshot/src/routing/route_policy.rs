@@ -189,9 +189,13 @@ impl RoutePolicy {
         // Several objects can have the same location, and one of them may be the only one with
         // guards.
         let first = authors.clone().next();
-        let is_guarded =
-            |it: &&LocationGuards| !it.authentication.is_empty() || it.sources.is_some();
-        authors.find(is_guarded).or(first)
+        authors.find(|it| !it.is_empty()).or(first)
+    }
+
+    /// Whether a location in a `server-snippet` keeps a guard of its object.
+    pub fn has_guarded_location(&self) -> bool {
+        let mut all = self.location_guards.iter().flat_map(|all| &**all);
+        all.any(|guards| !guards.is_empty())
     }
 
     /// Whether the `server-snippet` of `object` has a location for `path`.
@@ -241,6 +245,12 @@ pub struct LocationGuards {
     pub satisfy: Satisfy,
     /// Applies if the location asks for credentials.
     pub redirect: HttpsRedirect,
+}
+
+impl LocationGuards {
+    fn is_empty(&self) -> bool {
+        self.authentication.is_empty() && self.sources.is_none()
+    }
 }
 
 /// When plain HTTP is answered with a redirect to HTTPS.

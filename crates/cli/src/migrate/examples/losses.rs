@@ -232,8 +232,7 @@ impl<'a> LossFinder<'a> {
         }
 
         // A location in a snippet with ingress-nginx's prefix has no guards from annotations.
-        let is_bare_location =
-            self.enters_location(visit) && route.policy.location_guards.is_none();
+        let is_bare_location = self.enters_location(visit) && !route.policy.has_guarded_location();
         let without_annotations = Effects::default();
         let after = match self.examined.store.routes_of(&route.owner) {
             Some(other) if route.kind == Kind::Ingress && !is_bare_location => &other.effects,

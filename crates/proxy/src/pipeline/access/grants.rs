@@ -165,7 +165,7 @@ fn current_route(snapshot: &Snapshot, grant: &CredentialGrant) -> Option<Arc<Rou
     let hosts = snapshot.hosts_for(grant.site, grant.host.as_deref());
 
     // A `location` has the guards of its object, whose rules need not match its path.
-    if grant.route.policy.location_guards.is_some() {
+    if grant.route.policy.has_guarded_location() {
         let mut routes = hosts.flat_map(|host| host.routes.iter());
         return routes.find(|it| it.owner == grant.route.owner).cloned();
     }

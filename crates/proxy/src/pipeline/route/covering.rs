@@ -1,61 +1,23 @@
-//! Applies the guards of a rule to the requests for its path that something less specific forwards.
+//! Finds the guarded rule whose requests something less specific forwards, for each spelling of a path.
 //! [`HostConfig::covering_rule`] says which rule that is.
+
+pub mod guard_pass;
 
 use std::sync::Arc;
 
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::access::authentication::AuthRule;
 use portcullis_snapshot::routing::gateways::{Listener, SiteKey};
 use portcullis_snapshot::routing::hosts::covering::ForwardedRequest;
-use portcullis_snapshot::routing::hosts::guards::Guard;
-use portcullis_snapshot::routing::hosts::{HostConfig, Route, RoutePolicy};
+use portcullis_snapshot::routing::hosts::{HostConfig, Route};
 use portcullis_snapshot::routing::paths::readings::{PathTransform, readings};
 use portcullis_snapshot::routing::route_policy::VariantScope;
 use portcullis_telemetry::reasons::Reason;
 
+use super::redirects;
 use super::view::RouteView;
-use super::{redirects, snippets};
 use crate::client::body::RequestBody;
-use crate::exchange::handles::Handle;
-use crate::pipeline::context::{CoveringRule, RequestContext};
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
-
-/// Runs the snippet of the rule that covers the request, if there is one, and leaves its other
-/// guards to the `access` stage. Returns that rule.
-#[inline(never)]
-pub fn apply(
-    view: &RouteView<'_>,
-    host: &HostConfig,
-    route: &mut Handle<Route>,
-    context: &mut RequestContext<'_>,
-) -> Result<Option<Arc<Route>>, Box<Refusal>> {
-    let Some(rule) = rule_for(
-        view.request,
-        view.snapshot,
-        host,
-        route,
-        view.request.path(),
-    ) else {
-        return Ok(None);
-    };
-    let (guards, scripted) =
-        snippets::run_for_covering(view, host, rule).map_err(|refusal| refusal.by_route(rule))?;
-
-    // A rule that is closed or has a fixed response forwards nothing, so it takes the request.
-    if !guards.action.forwards() {
-        *route = Handle::new(guards);
-        context.record.route = Some(route.clone());
-        context.scripted = Some(scripted);
-        return Ok(Some(rule.clone()));
-    }
-
-    context.filtering.get_or_insert_default().covering = Some(CoveringRule {
-        route: without_shared_authentication(guards, route),
-        scripted,
-    });
-    Ok(Some(rule.clone()))
-}
 
 /// Returns the rule that covers `path`, or one of its variants, if `route` forwards the request.
 pub fn rule_for<'a>(
@@ -170,23 +132,4 @@ fn forwarded<'a>(
 pub fn other_readings(path: &str) -> Result<Vec<String>, Box<Refusal>> {
     let message = "the path has '.' or '..' next to an escaped ';'";
     readings(path, &PathTransform::ALL).map_err(|_| Refusal::new(Reason::AmbiguousPath, message))
-}
-
-/// Leaves the credentials that both routes require to `serving`. An API key can be checked only
-/// once, because the check removes it.
-fn without_shared_authentication(guards: Arc<Route>, serving: &Route) -> Arc<Route> {
-    let is_shared = |rule: &AuthRule| {
-        let guard = Guard::Authentication(rule);
-        guards.has_guard(guard) && serving.has_guard(guard)
-    };
-    if !guards.policy.authentication.rules().iter().any(is_shared) {
-        return guards;
-    }
-
-    let mut policy = RoutePolicy::clone(&guards.policy);
-    policy.authentication.retain(|rule| !is_shared(rule));
-    Arc::new(Route {
-        policy: policy.into(),
-        ..Route::clone(&guards)
-    })
 }

@@ -13,19 +13,6 @@ use super::{HostConfig, Route};
 use crate::Snapshot;
 use crate::backends::clusters::ClusterMap;
 use crate::routing::gateways::{Listener, SiteKey};
-use crate::routing::paths::{PathMap, PathMatch};
-
-/// The guarded rules of a host whose path ends in `/*`, by the prefix before the star.
-///
-/// A path is no pattern, so no visitor matches such a rule. But its author plainly meant to guard
-/// what is below that prefix.
-pub type StarredRules = PathMap<Arc<Route>>;
-
-/// Returns the prefix that a literal `path` of this `kind` is meant to have, with its final slash.
-pub fn starred_prefix(kind: PathMatch, path: &str) -> Option<&str> {
-    let prefix = path.strip_suffix('*')?;
-    (kind != PathMatch::Pattern && prefix.ends_with('/')).then_some(prefix)
-}
 
 /// A request as a host's rules see it, and the route that forwards it.
 pub struct ForwardedRequest<'a, B> {

@@ -11,7 +11,6 @@ use portcullis_settings::Settings;
 use portcullis_snippets::Snippet;
 use portcullis_snippets::access_rules::Satisfy;
 
-use super::covering::{StarredRules, starred_prefix};
 use super::{HostConfig, Route, RouteAction, RoutePolicy};
 use crate::access::auth_filter::AuthService;
 use crate::access::authentication::AuthRule;
@@ -354,4 +353,16 @@ impl GuardIndex {
 fn has_denying_location(snippet: &Snippet) -> bool {
     snippet.locations.iter().any(|it| it.snippet.may_deny())
         || snippet.server.as_deref().is_some_and(has_denying_location)
+}
+
+/// The guarded rules of a host whose path ends in `/*`, by the prefix before the star.
+///
+/// A path is no pattern, so no visitor matches such a rule. But its author plainly meant to guard
+/// what is below that prefix.
+pub type StarredRules = PathMap<Arc<Route>>;
+
+/// Returns the prefix that a literal `path` of this `kind` is meant to have, with its final slash.
+pub fn starred_prefix(kind: PathMatch, path: &str) -> Option<&str> {
+    let prefix = path.strip_suffix('*')?;
+    (kind != PathMatch::Pattern && prefix.ends_with('/')).then_some(prefix)
 }
