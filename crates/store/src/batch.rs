@@ -39,6 +39,9 @@ pub struct Batch {
     pub grants: Vec<GrantChange>,
     /// Names of watches that have stopped.
     pub ended: Vec<Arc<str>>,
+    /// This completes the last accepted configuration of a folder. The edits that were made while
+    /// the gateway was stopped follow.
+    pub precedes_edits: bool,
     /// The source has listed all objects at least once.
     pub synced: bool,
 }

@@ -1,16 +1,12 @@
 //! The configuration objects, and the result of their last compile.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_audit::Auditor;
 use portcullis_base::clock::Timestamp;
-use portcullis_base::diagnostics::ObjectRef;
-use portcullis_base::names::kind::Kind;
 use portcullis_compile::{Compiled, backends_of_settings, compile};
 use portcullis_settings::Settings;
-use portcullis_settings::choices::SourceKind;
 use portcullis_sources::Batch;
 use portcullis_store::annotations::AnnotationOptions;
 use portcullis_store::{Changes, Event, Store};
@@ -18,18 +14,6 @@ use portcullis_store::{Changes, Event, Store};
 use super::suspects::Suspects;
 use super::timer::Timer;
 use super::wall_clock::WallClock;
-
-/// The kinds whose edits can remove a guard.
-const ROUTING_KINDS: [Kind; 8] = [
-    Kind::Ingress,
-    Kind::Gateway,
-    Kind::ListenerSet,
-    Kind::HttpRoute,
-    Kind::GrpcRoute,
-    Kind::TlsRoute,
-    Kind::TcpRoute,
-    Kind::UdpRoute,
-];
 
 /// How often to check whether warnings about removed guards have expired.
 const REMOVED_GUARDS_CHECK: Duration = Duration::from_secs(10);
@@ -41,8 +25,6 @@ pub(crate) struct ConfigState {
     pub store: Store,
     pub compiled: Compiled,
     pub auditor: Auditor,
-    /// The objects with routes that a folder has sent, until the first compile or the first edit.
-    restored: Option<HashSet<ObjectRef>>,
     pub suspects: Suspects,
     pub removed_guards_timer: Timer,
     pub clock_timer: Timer,
@@ -59,7 +41,6 @@ impl ConfigState {
             store: empty_store(settings),
             compiled,
             auditor: Auditor::default(),
-            restored: (settings.source != SourceKind::Kubernetes).then(HashSet::new),
             suspects: Suspects::default(),
             removed_guards_timer: Timer::every(REMOVED_GUARDS_CHECK),
             clock_timer: Timer::every(CLOCK_CHECK),
@@ -73,35 +54,6 @@ impl ConfigState {
     pub fn apply(&mut self, event: Event) {
         let _mark = self.suspects.add(&event);
         self.store.apply(event);
-    }
-
-    /// Must precede [`Self::apply`]. At the start, a folder sends its last accepted configuration, and
-    /// then the edits that were made while the gateway was stopped. The auditor compares the two.
-    pub fn notice_edit_while_stopped(&mut self, event: &Event, settings: &Arc<Settings>) {
-        let Some(restored) = &mut self.restored else {
-            return;
-        };
-        let object = match event {
-            Event::Apply(object) => ObjectRef::new(object.kind(), &object.metadata().name),
-            Event::Delete(kind, name) => ObjectRef::new(*kind, name),
-            _ => return,
-        };
-        if !ROUTING_KINDS.contains(&object.kind) || restored.insert(object) {
-            return;
-        }
-
-        // This result is never served, so the first real compile needs the same changes.
-        let changes = take_store_changes(&mut self.store, settings);
-        let earlier = compile(
-            &self.store,
-            &changes,
-            settings,
-            &self.compiled,
-            self.clock.now(),
-        );
-        self.store.put_back(changes);
-        self.auditor.start_from(earlier.snapshot);
-        self.restored = None;
     }
 
     /// Stores the parts of `batch` that a compile reads.
@@ -138,10 +90,24 @@ impl ConfigState {
             return None;
         }
 
-        self.restored = None;
         self.latest_compile = self.latest_compile.max(now);
         let next = compile(&self.store, changes, settings, &self.compiled, now);
         Some(std::mem::replace(&mut self.compiled, next))
+    }
+
+    /// Lets the auditor compare the first compile with the objects that are stored now.
+    pub fn audit_from_here(&mut self, settings: &Arc<Settings>) {
+        // This result is never served, so the first real compile needs the same changes.
+        let changes = take_store_changes(&mut self.store, settings);
+        let earlier = compile(
+            &self.store,
+            &changes,
+            settings,
+            &self.compiled,
+            self.clock.now(),
+        );
+        self.store.put_back(changes);
+        self.auditor.start_from(earlier.snapshot);
     }
 
     /// Adds the auditor's findings about the last compiles to the report.

@@ -90,8 +90,11 @@ impl Control {
         for event in std::mem::take(&mut batch.events) {
             self.apply_event(event);
         }
-        let outdated = batch.outdated.take();
+        let (outdated, precedes_edits) = (batch.outdated.take(), batch.precedes_edits);
         self.config.apply_batch(batch);
+        if precedes_edits {
+            self.config.audit_from_here(&self.settings);
+        }
 
         // The next generation needs the accepted versions of manifests that differ from their files.
         if let Some(manifests) = outdated {
@@ -103,8 +106,6 @@ impl Control {
     fn apply_event(&mut self, event: Event) {
         self.handover.successor_state.record(&event, &self.settings);
         self.certificates.follow_event(&event);
-        self.config
-            .notice_edit_while_stopped(&event, &self.settings);
         self.config.apply(event);
     }
 

@@ -158,6 +158,8 @@ pub struct Tree {
     schedule: CheckSchedule,
     cache: Option<ManifestCache>,
     synced: bool,
+    /// See [`Batch::precedes_edits`](crate::Batch::precedes_edits).
+    precedes_edits: bool,
     /// Whether a batch with `synced` was sent.
     announced: bool,
     /// The last reported health.
@@ -228,6 +230,9 @@ impl Tree {
         }
         if !self.synced {
             self.finish_restoring();
+            self.precedes_edits = self.has_accepted && !self.waiting.is_empty();
+            piece(self);
+
             self.synced = true;
             self.check_all(&[], CheckReason::Again, now);
         }

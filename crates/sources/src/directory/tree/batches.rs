@@ -33,6 +33,7 @@ impl Tree {
             health: self.take_health(),
             outdated: self.take_outdated(),
             unreadable: self.take_unreadable(),
+            precedes_edits: std::mem::take(&mut self.precedes_edits),
             synced: self.synced,
             ..Batch::default()
         };
@@ -41,6 +42,7 @@ impl Tree {
             || !batch.origins.is_empty()
             || !batch.sites.is_empty()
             || !batch.diagnostics.is_empty()
+            || batch.precedes_edits
             || batch.health.is_some()
             || batch.outdated.is_some()
             || batch.unreadable.is_some();
