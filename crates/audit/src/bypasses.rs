@@ -191,9 +191,9 @@ impl BypassSearch<'_> {
         let forwarding = locations(host)
             .into_iter()
             .filter(|it| it.snippet.pass.is_some());
-        let of_locations = forwarding.filter_map(|location| examples.for_location(location));
+        let of_locations = forwarding.flat_map(|location| examples.for_location(location));
         let rivals = serving.into_iter().filter(|_| is_displaced);
-        let of_rivals = rivals.flat_map(|rival| examples_of(rival));
+        let of_rivals = rivals.flat_map(examples_of);
         for example in &mut of_locations.chain(of_rivals) {
             if self.is_done() {
                 return;

@@ -278,6 +278,11 @@ impl Check<'_> {
         matches!(self.rule, CheckRule::Rate(_) | CheckRule::Connections(_))
     }
 
+    pub fn answers_not_found(&self) -> bool {
+        matches!(self.rule, CheckRule::Guard(Guard::Answer(RouteAction::Respond(response)))
+            if response.status == StatusCode::NOT_FOUND)
+    }
+
     /// Whether it stands in for a guard that cannot be enforced.
     pub fn is_closure(&self) -> bool {
         matches!(self.rule, CheckRule::Guard(Guard::Closed(_)))

@@ -184,9 +184,14 @@ impl<'a> Comparison<'a> {
             if check.is_closure() && has_new_guard() {
                 continue;
             }
+
+            // A 404 for all other paths or hosts is there to be replaced by new rules.
+            let is_catch_all = old.route().is_some_and(|route| &*route.path == "/");
+            let is_temporary = check.is_temporary() || is_catch_all && check.answers_not_found();
+
             let guard = check.name();
             let count = had.count(&guard);
-            let is_removed = has.count(&guard) < count && !check.is_temporary();
+            let is_removed = has.count(&guard) < count && !is_temporary;
             losses.push(loss(guard, is_removed, &check.object, count));
         }
         if old.is_forwarded() {

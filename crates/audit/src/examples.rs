@@ -164,13 +164,15 @@ impl<'a> Examples<'a> {
         paths.into_iter().map(example).collect()
     }
 
-    /// Returns a request for the location.
-    pub fn for_location(&self, location: &LocationBlock) -> Option<Example> {
-        let path = match &location.path {
-            LocationPath::Exact(path) | LocationPath::Prefix { path, .. } => path.to_string(),
-            LocationPath::Pattern(pattern) => absolute(&pattern.example()?),
+    /// Returns requests for the location.
+    pub fn for_location(&self, location: &LocationBlock) -> Vec<Example> {
+        let mut paths = match &location.path {
+            LocationPath::Exact(path) | LocationPath::Prefix { path, .. } => vec![path.to_string()],
+            LocationPath::Pattern(pattern) => pattern.examples(),
         };
-        work::spend(COST + path.len()).then(|| self.template.with_path(path))
+        paths.retain(|path| work::spend(COST + path.len()));
+        let example = |path: String| self.template.with_path(absolute(&path));
+        paths.into_iter().map(example).collect()
     }
 
     /// Returns a path below `start`, then `start` itself, and then the files below it that regular
@@ -191,11 +193,11 @@ impl<'a> Examples<'a> {
             let common = stem
                 .get(..prefix.len())
                 .filter(|_| prefix.len() < stem.len());
-            if common.is_some_and(|common| common.eq_ignore_ascii_case(prefix))
-                && let Some(example) = pattern.example()
-                && let Some(rest) = example.get(prefix.len()..)
-            {
-                paths.push((format!("{stem}{}", absolute(rest)), Extent::Files));
+            if common.is_some_and(|common| common.eq_ignore_ascii_case(prefix)) {
+                for example in pattern.examples() {
+                    let rest = example.get(prefix.len()..).map(absolute);
+                    paths.extend(rest.map(|rest| (format!("{stem}{rest}"), Extent::Files)));
+                }
             }
         }
         paths
@@ -211,11 +213,11 @@ impl<'a> Examples<'a> {
         };
 
         // A simple pattern has no compiled expression, and matches its own text.
-        let start = match pattern.regex() {
-            Some(regex) => regex.example(),
-            None => Some(text.to_owned()),
+        let starts = match pattern.regex() {
+            Some(regex) => regex.examples(),
+            None => vec![text.to_owned()],
         };
-        let mut paths = start.map_or_else(Vec::new, |start| self.paths_from(&absolute(&start)));
+        let mut paths = Vec::from_iter(starts.iter().flat_map(|it| self.paths_from(&absolute(it))));
         paths.retain(|(path, _)| pattern.matches(path));
         paths
     }
@@ -248,7 +250,7 @@ fn absolute(path: &str) -> String {
 fn value(wanted: &ValueMatch) -> Option<String> {
     let value = match wanted {
         ValueMatch::Exact(text) => text.to_string(),
-        ValueMatch::Pattern(pattern) => pattern.example()?,
+        ValueMatch::Pattern(pattern) => pattern.examples().into_iter().next()?,
         ValueMatch::Any => String::new(),
     };
     work::spend(COST + value.len()).then_some(value)

@@ -100,6 +100,8 @@ struct ParsedRegex {
     groups: usize,
     look_aheads: Option<Box<LookAheads>>,
     automaton: OnceLock<Option<NFA>>,
+    /// The literal texts with which matches start.
+    starts: OnceLock<regex_syntax::hir::literal::Seq>,
 }
 
 #[derive(Clone, Copy)]
@@ -195,6 +197,7 @@ impl BoundedRegex {
             groups: hir.properties().explicit_captures_len(),
             look_aheads: look_aheads.map(Box::new),
             automaton: OnceLock::new(),
+            starts: OnceLock::new(),
         })))
     }
 

@@ -20,12 +20,13 @@ const MAX_EDITS: usize = 2;
 /// the variables that snippets assign.
 pub fn filled_fields(text: &str, own: &[Box<str>]) -> Vec<HeaderName> {
     let mut fields = Vec::new();
-    for words in lenient_directives(text) {
+    let directives = lenient_directives(text);
+    for words in &directives {
         let mut setter = None;
         let mut field = None;
 
         // After a missing semicolon, a directive starts in the middle of the words.
-        for word in &words {
+        for word in words {
             if let Some(next) = setter_like(word) {
                 setter = Some(next);
                 field = None;
@@ -50,6 +51,20 @@ pub fn filled_fields(text: &str, own: &[Box<str>]) -> Vec<HeaderName> {
     fields.retain(|field| {
         let forwarded = field.as_str().strip_prefix("x-forwarded-");
         field != "x-real-ip" && !matches!(forwarded, Some("for" | "host" | "port" | "proto"))
+    });
+
+    // WebDAV's `Destination` names no user, and is often corrected by a map. Nor does a header that
+    // the snippet derives from the client's own copy, if it reads no identity.
+    let variables = directives
+        .iter()
+        .flatten()
+        .flat_map(|word| variable_names(word));
+    let builtins = Vec::from_iter(variables.filter(|it| NginxVariable::find(it, own).is_some()));
+    fields.retain(|field| {
+        let is_copy = |it: &&str| matches!(NginxVariable::find(it, own), Some(NginxVariable::Field(source)) if source == field);
+        let is_derived = builtins.iter().any(is_copy)
+            && !builtins.iter().any(|it| may_name_user(it, field, own));
+        field != "destination" && !is_derived
     });
     fields
 }

@@ -184,18 +184,14 @@ impl Snippet {
     /// Returns whether the snippet can refuse a request, as opposed to changing or redirecting it.
     pub fn may_deny(&self) -> bool {
         self.access.may_deny()
-            || !self.method_rules.is_empty()
-            || self.statements.iter().any(ScriptStatement::may_deny)
+            || self.may_deny_by_request()
             || !self.rates.rules.is_empty()
             || self.server.as_ref().is_some_and(|server| server.may_deny())
     }
 
-    /// Returns whether anything but `allow` and `deny` can keep a request from the route's backend.
-    pub fn may_stop_request(&self) -> bool {
-        !self.method_rules.is_empty()
-            || !self.rates.rules.is_empty()
-            || !self.locations.is_empty()
-            || self.statements.iter().any(ScriptStatement::may_respond)
+    /// Returns whether `limit_except` or `return` can refuse a request.
+    pub fn may_deny_by_request(&self) -> bool {
+        !self.method_rules.is_empty() || self.statements.iter().any(ScriptStatement::may_deny)
     }
 
     /// Returns whether the snippet answers every request itself, so that no backend is needed.

@@ -43,32 +43,10 @@ impl ScriptStatement {
         }
     }
 
-    /// Whether the statements after this one can be skipped.
-    pub fn may_break(&self) -> bool {
-        match self {
-            Self::Break => true,
-            Self::Rewrite(rewrite) => {
-                matches!(rewrite.then, RewriteFlag::Break | RewriteFlag::Last)
-            }
-            Self::If(_, branch) => branch.statements.iter().any(Self::may_break),
-            _ => false,
-        }
-    }
-
     pub(super) fn may_deny(&self) -> bool {
         match self {
             Self::Return(directive) => directive.status.as_u16() >= 400,
             Self::If(_, branch) => branch.statements.iter().any(Self::may_deny),
-            _ => false,
-        }
-    }
-
-    /// Returns whether the statement can answer a request. A redirect to a login page is a guard too.
-    pub(super) fn may_respond(&self) -> bool {
-        match self {
-            Self::Return(_) => true,
-            Self::Rewrite(rewrite) => matches!(rewrite.then, RewriteFlag::Redirect(_)),
-            Self::If(_, branch) => branch.statements.iter().any(Self::may_respond),
             _ => false,
         }
     }

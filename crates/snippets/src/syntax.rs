@@ -1,5 +1,6 @@
 //! The nginx configuration syntax.
 
+use std::fmt;
 use std::iter::Peekable;
 use std::str::Chars;
 
@@ -9,6 +10,41 @@ pub struct Directive {
     pub name: String,
     pub arguments: Vec<String>,
     pub block: Option<Vec<Directive>>,
+}
+
+impl Directive {
+    /// Whether `test` holds for this directive, or for one at any depth in its block.
+    pub fn contains(&self, test: fn(&Self) -> bool) -> bool {
+        test(self) || self.block.iter().flatten().any(|it| it.contains(test))
+    }
+}
+
+/// Writes one line that [`directives`] reads as the same directive.
+impl fmt::Display for Directive {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.name)?;
+        for word in &self.arguments {
+            let is_special = |letter: char| letter.is_whitespace() || "\"'\\;{}#".contains(letter);
+            if word.is_empty() || word.contains(is_special) {
+                write!(
+                    f,
+                    " \"{}\"",
+                    word.replace('\\', "\\\\").replace('"', "\\\"")
+                )?;
+            } else {
+                write!(f, " {word}")?;
+            }
+        }
+
+        let Some(block) = &self.block else {
+            return f.write_str(";");
+        };
+        f.write_str(" {")?;
+        for directive in block {
+            write!(f, " {directive}")?;
+        }
+        f.write_str(" }")
+    }
 }
 
 /// The maximum nesting depth of blocks.

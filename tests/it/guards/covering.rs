@@ -228,6 +228,52 @@ fn the_guards_of_both_rules_must_pass() {
 }
 
 #[test]
+fn a_covered_path_has_its_own_password_and_the_body_limit_of_the_pattern() {
+    let services = Services::start();
+    let staff = json!({
+        "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "staff"},
+        "stringData": {"auth": USERS.replace("ann", "bob")},
+    });
+    let api = pattern("api", API, "web").own_annotation("auth-secret", "staff");
+    let admin = with_password(rule("admin", "/api/admin"));
+    let gateway = services
+        .setup()
+        .manifest(yaml(&[staff]))
+        .ingress(&api)
+        .ingress(&admin.own_annotation("proxy-body-size", "1"))
+        .start();
+
+    let fields = password() + "Content-Length: 2\r\n";
+    let statuses = ["/api/admin", "/api/items"]
+        .map(|path| gateway.client().ask(request(path, &fields) + "hi").status);
+    assert_eq!(statuses, [200, 401]);
+    assert_eq!(status(&gateway, "/api/admin"), 401);
+}
+
+#[test]
+fn a_pattern_that_spells_out_more_or_takes_only_preflights_stays_open() {
+    let services = Services::start();
+    let mut preflights = route("preflights", "edge/http", "/.*", "web");
+    preflights["spec"]["rules"][0]["matches"][0]["method"] = json!("OPTIONS");
+    let gateway = services
+        .setup()
+        .manifest(yaml(&[
+            gateway_class(),
+            edge("edge", &listeners(None, "Same")),
+            guarded(route("api", "edge/http", "/api", "web")),
+            route("hooks", "edge/http", "/(api|v2)/hooks/.*", "web"),
+            route("all", "edge/http", "/(api|v2)/.*", "web"),
+            preflights,
+        ]))
+        .start();
+
+    assert_eq!(status(&gateway, "/api/hooks/a"), 200);
+    assert_eq!(status(&gateway, "/api/items"), 401);
+    let preflight = request("/api", "").replace("GET", "OPTIONS");
+    assert_eq!(gateway.client().ask(preflight).status, 200);
+}
+
+#[test]
 fn a_guarded_path_with_a_final_star_covers_its_prefix() {
     let services = Services::start();
     let gateway = services

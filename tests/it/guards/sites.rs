@@ -109,10 +109,17 @@ fn an_empty_value_and_allow_all_lift_inherited_refusals() {
 }
 
 #[test]
-fn an_inherited_break_does_not_skip_the_return_of_a_path() {
+fn an_inherited_break_or_location_does_not_skip_the_return_of_a_path() {
     let host = snippet("rewrite ^/old /new permanent; rewrite ^/(.*) /v1/$1 break;");
     let own = snippet("if ($remote_addr = 10.0.0.5) { return 403; }");
-    assert_sites("", &[(&host, &own, [403, 200, 200])]);
+    let forwarding = snippet(&format!("location /api {{ {FORWARD} }}"));
+    assert_sites(
+        "",
+        &[
+            (&host, &own, [403, 200, 200]),
+            (&forwarding, &own, [403, 200, 200]),
+        ],
+    );
 }
 
 #[test]

@@ -8,6 +8,7 @@ use portcullis_base::diagnostics::ObjectRef;
 use portcullis_snapshot::routing::gateways::Listener;
 use portcullis_snapshot::routing::hosts::{HostConfig, Passthrough, Route};
 use portcullis_snapshot::routing::paths::PathMatch;
+use portcullis_snapshot::routing::route_policy::VariantScope;
 
 use crate::examples::{Example, Examples, locations, locations_in, rules};
 use crate::probe::{Port, Prober, object_of};
@@ -184,8 +185,8 @@ pub fn examples<'a>(
             Vec::new()
         };
         for location in own.into_iter().chain(of_guest).chain(of_host) {
-            let example = maker.for_location(location);
-            ready.extend(example.map(|it| select(it, location.path.as_str(), rule)));
+            let examples = maker.for_location(location).into_iter();
+            ready.extend(examples.map(|it| select(it, location.path.as_str(), rule)));
         }
     }
 
@@ -199,6 +200,9 @@ pub fn examples<'a>(
             let rivals = rivals.flat_map(Route::with_alternatives);
             for rival in rivals.filter(|rival| rival.conditional.is_some()) {
                 all.extend(example.clone().meeting(rival));
+            }
+            if rule.policy.variants == VariantScope::None {
+                all.push(example.with_path(example.path.to_ascii_uppercase()));
             }
             all.push(example);
         }

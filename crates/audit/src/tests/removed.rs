@@ -39,6 +39,18 @@ fn a_removed_guard_warns_and_a_changed_value_is_only_listed() {
         let token = annotated(token, "jwt-audiences", "api");
         annotated(token, "jwt-required-claims", rules)
     };
+    let pattern = |path| {
+        let kind = json!("ImplementationSpecific");
+        annotated(
+            with(admin(path), "spec/rules/0/http/paths/0/pathType", kind),
+            "use-regex",
+            "true",
+        )
+    };
+    let denying = |endings: &str| {
+        let location = format!("location ~ [.]({endings})$ {{ deny all; }}");
+        annotated(admin("/a"), "server-snippet", &location)
+    };
     let listed = || guarded(admin("/a"));
     let admins = || claims("sub, groups = admins");
 
@@ -46,6 +58,15 @@ fn a_removed_guard_warns_and_a_changed_value_is_only_listed() {
         (admins(), claims("sub, groups")),
         (admins(), claims("sub")),
         (listed(), admin("/a")),
+        (
+            guarded(pattern("/(admin|metrics)")),
+            guarded(admin("/admin")),
+        ),
+        (denying("env|sql"), denying("env")),
+        (
+            listed(),
+            annotated(listed(), "guard-path-variants", "false"),
+        ),
         (listed(), guarded(admin("/b"))),
         (
             listed(),
@@ -82,6 +103,15 @@ fn a_removed_guard_warns_and_a_changed_value_is_only_listed() {
             let (guards, warns) = judge(beside_open(old.clone()), new);
             assert_eq!((!guards.is_empty(), warns), expected, "{old}\n{new}");
         }
+    }
+}
+
+#[test]
+fn a_new_host_below_a_wildcard_warns_unless_that_only_answers_404() {
+    for (status, warns) in [("404", false), ("403", true)] {
+        let others = ingress_to("b", "*.shop.test", "/", "web");
+        let world = World::new(&[annotated(others, "fixed-response-status", status)]);
+        assert_eq!(judge(world, &admin("/")).1, warns, "{status}");
     }
 }
 

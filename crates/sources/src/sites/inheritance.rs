@@ -7,8 +7,7 @@ use std::path::Path;
 
 use portcullis_base::diagnostics::Reason;
 use portcullis_base::names::object::{PASSWORD_FILE, is_subdomain};
-use portcullis_snippets::script::ScriptStatement;
-use portcullis_snippets::syntax::directives;
+use portcullis_snippets::syntax::{Directive, directives};
 use portcullis_snippets::{BlockContext, Snippet, SnippetOrigin};
 use portcullis_store::annotations::{Annotation, is_for_services, rows};
 use portcullis_store::batch::SiteLines;
@@ -289,7 +288,7 @@ fn goes_with(name: &str, other: &str) -> bool {
 fn access_lines(snippet: &str) -> String {
     let all = directives(snippet).unwrap_or_default().into_iter();
     all.filter(|it| ["allow", "deny"].contains(&&*it.name))
-        .map(|it| format!("{} {};\n", it.name, it.arguments.join(" ")))
+        .map(|it| format!("{it}\n"))
         .collect()
 }
 
@@ -300,30 +299,52 @@ fn with_inherited_guards(own: &str, outer: &str) -> String {
         return own.to_owned();
     }
 
-    let has = |text: &str, test: fn(&ScriptStatement) -> bool| {
-        parse_snippet(text).is_some_and(|it| it.statements.iter().any(test))
-    };
-    let hides_return = has(outer, ScriptStatement::may_break)
-        && has(own, ScriptStatement::may_return)
-        && !has(own, ScriptStatement::may_break);
-
-    match parse_snippet(outer) {
-        Some(parsed) if !parsed.may_stop_request() => format!("{own}\n{}", access_lines(outer)),
-        // The inherited `break` would skip the path's own `return`.
-        Some(_) if hides_return => format!("{own}\n{outer}"),
-        // A condition can depend on any line before it, so the whole snippet runs first. An invalid
-        // one may have been meant to deny, and closes the path too. The first matching `allow` or
-        // `deny` decides, so those of the path are repeated in front.
-        _ => format!("{own_lines}{outer}\n{own}"),
-    }
-}
-
-fn parse_snippet(text: &str) -> Option<Snippet> {
     let origin = SnippetOrigin::Annotation {
         namespace: "default",
-        variables: &Snippet::variables_in(text),
+        variables: &Snippet::variables_in(outer),
     };
-    Snippet::parse(text, BlockContext::Route, origin).ok()
+    let inherited = match Snippet::parse(outer, BlockContext::Route, origin) {
+        Ok(parsed) if !parsed.may_deny_by_request() => refusals_in(outer),
+        // A condition can depend on any line before it, so the whole snippet is inherited. An
+        // invalid one may have been meant to deny, and closes the path too.
+        _ => outer.to_owned(),
+    };
+
+    // The first matching `allow` or `deny` decides, so those of the path are repeated in front.
+    format!("{own_lines}{inherited}\n{own}")
+}
+
+/// Returns the directives of a snippet that can keep a request from the backend, with the variables
+/// that they may read.
+fn refusals_in(snippet: &str) -> String {
+    let forwards = |it: &Directive| it.name.ends_with("_pass");
+
+    let all = directives(snippet).unwrap_or_default();
+    let reads_variables = all
+        .iter()
+        .any(|it| it.contains(is_refusal) && !["allow", "deny"].contains(&&*it.name));
+    let mut kept = String::new();
+    for directive in all {
+        // A location that forwards nothing answers 404.
+        if directive.contains(is_refusal)
+            || directive.name == "location" && !directive.contains(forwards)
+            || directive.name != "location"
+                && reads_variables
+                && directive.contains(|it| it.name == "set")
+        {
+            kept += &format!("{directive}\n");
+        }
+    }
+    kept
+}
+
+fn is_refusal(directive: &Directive) -> bool {
+    let flag = directive.arguments.last().map_or("", String::as_str);
+    match &*directive.name {
+        "allow" | "deny" | "limit_except" | "return" | "internal" => true,
+        "rewrite" => ["permanent", "redirect"].contains(&flag),
+        name => name.starts_with("limit_req"),
+    }
 }
 
 /// Validates the options of an entry that has inherited its parent's, and builds its site.

@@ -5,6 +5,7 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use http::Method;
 use portcullis_base::message::Request;
 use portcullis_snippets::locations::{self, LocationBlock, LocationPath};
 
@@ -47,6 +48,22 @@ impl HostConfig {
 
         let lacks = |guard: Guard<'_>| guard.may_refuse() && !request.route.has_guard(guard);
         let rule = self.longer_rule(request, taken, |rule| rule.guards().any(lacks))?;
+
+        // A pattern for preflights, or one that spells out more than the guarded path, is an
+        // exception that the author has made.
+        if let Some(selected) = selected.filter(|_| location.is_none()) {
+            let method = selected.conditions().and_then(|it| it.method.as_ref());
+            let pattern = self
+                .routes
+                .patterns()
+                .find(|(text, _)| *text == &*selected.path);
+            let spelled = pattern.and_then(|(_, it)| Some(it.regex()?.spelled_length(path)));
+            if method == Some(&Method::OPTIONS)
+                || spelled > Some(self.routes.stem(&rule.path).len())
+            {
+                return None;
+            }
+        }
 
         // An object's own locations keep or lose its guards by the rules of its annotation prefix.
         let is_own = |location: &LocationBlock| {

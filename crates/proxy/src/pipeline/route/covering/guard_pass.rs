@@ -1,10 +1,12 @@
 //! Makes a request pass the guards of the rule that covers it.
 
+use std::mem::discriminant;
 use std::sync::Arc;
 
 use portcullis_snapshot::access::authentication::AuthRule;
 use portcullis_snapshot::routing::hosts::guards::Guard;
-use portcullis_snapshot::routing::hosts::{HostConfig, Route, RoutePolicy};
+use portcullis_snapshot::routing::hosts::{HostConfig, Route};
+use portcullis_snippets::access_rules::Satisfy;
 
 use super::rule_for;
 use crate::exchange::handles::Handle;
@@ -42,28 +44,54 @@ pub fn apply(
         return Ok(Some(rule.clone()));
     }
 
+    let covering = for_guard_pass(&guards, route);
+    if let Some(serving) = without_replaced_credentials(route, &covering) {
+        *route = Handle::new(Arc::new(serving));
+    }
     context.filtering.get_or_insert_default().covering = Some(CoveringRule {
-        route: without_shared_authentication(guards, route),
+        route: Arc::new(covering),
         scripted,
     });
     Ok(Some(rule.clone()))
 }
 
-/// Leaves the credentials that both routes require to `serving`. An API key can be checked only
-/// once, because the check removes it.
-fn without_shared_authentication(guards: Arc<Route>, serving: &Route) -> Arc<Route> {
-    let is_shared = |rule: &AuthRule| {
+/// Returns `guards` without what is left to `serving`: the limit for the body, and the credentials
+/// that both require. An API key can be checked only once, because the check removes it.
+fn for_guard_pass(guards: &Route, serving: &Route) -> Route {
+    let mut covering = guards.clone();
+    let policy = Arc::make_mut(&mut covering.policy);
+    policy.max_body = None;
+    policy.authentication.retain(|rule| {
         let guard = Guard::Authentication(rule);
-        guards.has_guard(guard) && serving.has_guard(guard)
+        !guards.has_guard(guard) || !serving.has_guard(guard)
+    });
+    covering
+}
+
+/// A request has only one password and one API key. If the routes require different ones, that of
+/// the longer path counts, as it would if its rule had taken the request.
+fn without_replaced_credentials(serving: &Route, covering: &Route) -> Option<Route> {
+    let is_replaced = |rule: &AuthRule| {
+        let mut others = covering.policy.authentication.rules().iter();
+        matches!(rule, AuthRule::Password(_) | AuthRule::ApiKey(_))
+            && others.any(|other| discriminant(other) == discriminant(rule))
     };
-    if !guards.policy.authentication.rules().iter().any(is_shared) {
-        return guards;
+    let requires_all = [serving, covering]
+        .iter()
+        .all(|it| it.policy.satisfy == Satisfy::All);
+    if !requires_all
+        || !serving
+            .policy
+            .authentication
+            .rules()
+            .iter()
+            .any(is_replaced)
+    {
+        return None;
     }
 
-    let mut policy = RoutePolicy::clone(&guards.policy);
-    policy.authentication.retain(|rule| !is_shared(rule));
-    Arc::new(Route {
-        policy: policy.into(),
-        ..Route::clone(&guards)
-    })
+    let mut serving = serving.clone();
+    let policy = Arc::make_mut(&mut serving.policy);
+    policy.authentication.retain(|rule| !is_replaced(rule));
+    Some(serving)
 }
