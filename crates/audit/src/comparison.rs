@@ -11,6 +11,7 @@ use portcullis_base::names::HostPattern;
 use portcullis_base::work;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::gateways::ListenerMode;
+use portcullis_snapshot::routing::route_policy::VariantScope;
 use portcullis_snapshot::routing::solvers::Http01Token;
 
 use self::selection::{Scene, SelectedExample};
@@ -193,6 +194,17 @@ impl<'a> Comparison<'a> {
             let count = had.count(&guard);
             let is_removed = has.count(&guard) < count && !is_temporary;
             losses.push(loss(guard, is_removed, &check.object, count));
+        }
+
+        // The examples have one spelling, so the guards for the others are compared by their option.
+        let covers_variants = |visit: &Visit| {
+            visit
+                .route()
+                .is_some_and(|it| it.policy.variants != VariantScope::None)
+        };
+        if losses.is_empty() && !had.0.is_empty() && covers_variants(&old) && !covers_variants(&new)
+        {
+            losses.push(loss("guard-path-variants".into(), false, object, 1));
         }
         if old.is_forwarded() {
             for (setting, is_empty) in &self.blocklists {

@@ -59,7 +59,7 @@ pub fn filled_fields(text: &str, own: &[Box<str>]) -> Vec<HeaderName> {
         .iter()
         .flatten()
         .flat_map(|word| variable_names(word));
-    let builtins = Vec::from_iter(variables.filter(|it| NginxVariable::find(it, own).is_some()));
+    let builtins = Vec::from_iter(variables.filter(|it| NginxVariable::find(it, &[]).is_some()));
     fields.retain(|field| {
         let is_copy = |it: &&str| matches!(NginxVariable::find(it, own), Some(NginxVariable::Field(source)) if source == field);
         let is_derived = builtins.iter().any(is_copy)

@@ -255,6 +255,8 @@ fn a_pattern_that_spells_out_more_or_takes_only_preflights_stays_open() {
     let services = Services::start();
     let mut preflights = route("preflights", "edge/http", "/.*", "web");
     preflights["spec"]["rules"][0]["matches"][0]["method"] = json!("OPTIONS");
+    let mut rest = route("rest", "edge/http", "/(api|v2)/.*", "web");
+    rest["spec"]["rules"][0]["matches"][0]["method"] = json!("GET");
     let gateway = services
         .setup()
         .manifest(yaml(&[
@@ -262,7 +264,7 @@ fn a_pattern_that_spells_out_more_or_takes_only_preflights_stays_open() {
             edge("edge", &listeners(None, "Same")),
             guarded(route("api", "edge/http", "/api", "web")),
             route("hooks", "edge/http", "/(api|v2)/hooks/.*", "web"),
-            route("all", "edge/http", "/(api|v2)/.*", "web"),
+            rest,
             preflights,
         ]))
         .start();

@@ -8,7 +8,6 @@ use portcullis_base::diagnostics::ObjectRef;
 use portcullis_snapshot::routing::gateways::Listener;
 use portcullis_snapshot::routing::hosts::{HostConfig, Passthrough, Route};
 use portcullis_snapshot::routing::paths::PathMatch;
-use portcullis_snapshot::routing::route_policy::VariantScope;
 
 use crate::examples::{Example, Examples, locations, locations_in, rules};
 use crate::probe::{Port, Prober, object_of};
@@ -200,9 +199,6 @@ pub fn examples<'a>(
             let rivals = rivals.flat_map(Route::with_alternatives);
             for rival in rivals.filter(|rival| rival.conditional.is_some()) {
                 all.extend(example.clone().meeting(rival));
-            }
-            if rule.policy.variants == VariantScope::None {
-                all.push(example.with_path(example.path.to_ascii_uppercase()));
             }
             all.push(example);
         }

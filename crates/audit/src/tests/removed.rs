@@ -63,10 +63,6 @@ fn a_removed_guard_warns_and_a_changed_value_is_only_listed() {
             guarded(admin("/admin")),
         ),
         (denying("env|sql"), denying("env")),
-        (
-            listed(),
-            annotated(listed(), "guard-path-variants", "false"),
-        ),
         (listed(), guarded(admin("/b"))),
         (
             listed(),
@@ -82,6 +78,10 @@ fn a_removed_guard_warns_and_a_changed_value_is_only_listed() {
         (listed(), list("10.0.0.0/8")),
         (listed(), list("192.0.0.0/16")),
         (rate("5"), rate("50")),
+        (
+            listed(),
+            annotated(listed(), "guard-path-variants", "false"),
+        ),
     ];
     let harmless = [
         (admin("/a"), admin("/b")),
