@@ -11,6 +11,8 @@ use std::sync::Arc;
 use portcullis_base::clock::Timestamp;
 use portcullis_compile::{Compiled, compile};
 use portcullis_settings::Settings;
+use portcullis_settings::gateway_addresses::PortMapping;
+use portcullis_settings::value::{SettingScalar, SettingUnit};
 use portcullis_store::objects::{Diagnostics, Element, Kind, Object};
 use portcullis_store::{Event, Store};
 use portcullis_tls::tickets::Tickets;
@@ -32,7 +34,10 @@ struct World {
 impl World {
     /// Starts with a Gateway and the Services `web` and `api`, which `documents` can replace.
     fn new(documents: &[Value]) -> Self {
+        let ports =
+            ["5432", "5353/udp"].map(|it| PortMapping::read(it, SettingUnit::None).unwrap());
         let settings = Arc::new(Settings {
+            gateway_ports: ports.into(),
             enable_ssl_passthrough: true,
             ..Settings::default()
         });

@@ -72,18 +72,23 @@ fn an_empty_value_with_nothing_to_inherit_is_an_empty_guard() {
 }
 
 #[test]
-fn a_snippet_inherits_only_allow_and_deny() {
+fn a_snippet_inherits_only_refusals() {
     let host = "configuration-snippet: 'add_header A b; allow 10.0.0.1; deny all;'";
     assert_inherits(&[
         (
             host,
             "configuration-snippet: 'add_header C d;'",
-            &["configuration-snippet=add_header C d;\nallow 10.0.0.1;\ndeny all;"],
+            &["configuration-snippet=allow 10.0.0.1;\ndeny all;\n\nadd_header C d;"],
         ),
         (
             host,
             "configuration-snippet: '# allow all;'",
-            &["configuration-snippet=# allow all;\nallow 10.0.0.1;\ndeny all;"],
+            &["configuration-snippet=allow 10.0.0.1;\ndeny all;\n\n# allow all;"],
+        ),
+        (
+            r#"configuration-snippet: 'rewrite "^/a\.b{2}" /c redirect; rewrite ^ /d break;'"#,
+            "configuration-snippet: 'add_header C d;'",
+            &["configuration-snippet=rewrite \"^/a\\\\.b{2}\" /c redirect;\n\nadd_header C d;"],
         ),
         (
             host,
