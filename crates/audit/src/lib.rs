@@ -1,10 +1,10 @@
 //! Judges what `compile` has built. Nothing here changes how a request is served.
 //!
 //! The auditor has no rules of precedence of its own. It makes up [`examples`] for a host's rules,
-//! sends them through the proxy's dry run with a [`Prober`], and compares the [`checks`] that they
+//! sends them through the proxy's dry run with a [`Prober`], and compares the `checks` that they
 //! meet:
 //!
-//! - in one snapshot, with those of the rule that they were made for ([`bypasses`]);
+//! - in one snapshot, with those of the rule that they were made for (`bypasses`);
 //! - in two snapshots, with each other ([`comparison`]).
 //!
 //! The [`Auditor`] does both for the hosts that have changed, and adds its findings to the report.
