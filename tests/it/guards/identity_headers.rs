@@ -269,16 +269,22 @@ fn a_gateway_authenticates_for_its_routes() {
 
 #[test]
 fn a_snippet_can_correct_the_clients_own_header() {
-    let snippet = "set $tenant $http_x_tenant; proxy_set_header X-Tenant $tenant;
-        set $to $http_destination; proxy_set_header Destination $to;";
     let servers = Servers::start();
-    let manifests = ingresses("a.test", &[LOGIN, (ROUTE, snippet)]);
-    let gateway = servers.setup().manifest(manifests).start();
-
-    let fields = "X-Tenant: a\r\nDestination: /b\r\n";
-    let received = servers.forwarded(&gateway, "a.test", "/app", fields);
-    assert_eq!(received.field("x-tenant"), Some("a"));
-    assert_eq!(received.field("destination"), Some("/b"));
+    for (name, snippet) in [
+        (
+            "x-tenant",
+            "set $a $http_x_tenant; proxy_set_header X-Tenant $a;",
+        ),
+        (
+            "destination",
+            "set $a $http_destination; set $b $remote_user; proxy_set_header Destination $a;",
+        ),
+    ] {
+        let manifests = ingresses("a.test", &[LOGIN, (ROUTE, snippet)]);
+        let gateway = servers.setup().manifest(manifests).start();
+        let received = servers.forwarded(&gateway, "a.test", "/app", &format!("{name}: a\r\n"));
+        assert_eq!(received.field(name), Some("a"));
+    }
 }
 
 #[test]

@@ -136,6 +136,12 @@ groups:
       mistake: {ingress old: {use-regex: true, path: "/[a-z]+", type: ImplementationSpecific}}
       says: GuardOutranked unguarded
       then: status 403
+    second-covered-by-guard:
+      given: {ingress: {allowlist-source-range: 10.0.0.0/8, service: other}}
+      mistake: {ingress old: {use-regex: true, path: "/[a-z]+", type: ImplementationSpecific}}
+      says: GuardExtended
+      gets: status 403
+      then: status 403
     second-bad-server-snippet:
       mistake: {ingress: {server-snippet: "content_by_lua_file a.lua;"}}
       path: /
