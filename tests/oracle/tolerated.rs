@@ -171,14 +171,21 @@ fn repeated_fields(it: &Difference<'_>, at: &Context<'_>) -> bool {
     cookies_are_joined || lines_are_kept || one_is_kept
 }
 
+/// The service of `auth-url` sees the client's copy only of the headers that it fills itself.
 fn identity_headers_of_host(it: &Difference<'_>, at: &Context<'_>) -> bool {
     let snippet = at.annotation("configuration-snippet");
-    let is_identity = at.annotation("auth-response-headers").contains(it.part)
-        || snippet.contains("auth_request_set")
-            && snippet.contains(&format!("proxy_set_header {} ", it.part));
-    let is_for_login = it.receiver == "login" && is_identity;
+    let authenticates = at.case.mentions("auth-url") || at.case.mentions("auth-type");
+    let is_filled = |name: &str| {
+        let sources = ["$cookie_", "$arg_", "$http_"];
+        let fills = |source| snippet.contains(&format!("proxy_set_header {name} {source}"));
+        authenticates && sources.into_iter().any(fills)
+    };
+
+    let is_for_login = it.receiver == "login" && is_filled(it.part);
     let is_copied = at.case.mentions(&format!("{} $http_x_user", it.part));
+    let quotes_copy = is_filled("x-a") && at.case.mentions(&format!("{} \"<$http_x_a>", it.part));
     (is_for_login || is_copied) && it.portcullis.is_empty()
+        || quotes_copy && it.portcullis.iter().all(|value| value.starts_with("<>"))
 }
 
 fn is_about_client(field: &str) -> bool {
