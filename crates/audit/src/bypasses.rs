@@ -169,16 +169,13 @@ impl BypassSearch<'_> {
                 return;
             }
             for (example, extent) in &examples.for_rule(host, kind, rule) {
-                let extent = *extent;
-                if self.report(
-                    site,
-                    Trial {
-                        host,
-                        rule,
-                        example,
-                        extent,
-                    },
-                ) {
+                let trial = Trial {
+                    host,
+                    rule,
+                    example,
+                    extent: *extent,
+                };
+                if self.report(site, trial) {
                     reported.insert(Arc::as_ptr(rule));
                     break;
                 }
@@ -204,18 +201,13 @@ impl BypassSearch<'_> {
             let Some(rule) = head.and_then(|head| host.route_for(&example.path, &head)) else {
                 continue;
             };
-            let (example, extent) = (&example, Extent::All);
-            if !reported.contains(&Arc::as_ptr(rule))
-                && self.report(
-                    site,
-                    Trial {
-                        host,
-                        rule,
-                        example,
-                        extent,
-                    },
-                )
-            {
+            let trial = Trial {
+                host,
+                rule,
+                example: &example,
+                extent: Extent::All,
+            };
+            if !reported.contains(&Arc::as_ptr(rule)) && self.report(site, trial) {
                 reported.insert(Arc::as_ptr(rule));
             }
         }

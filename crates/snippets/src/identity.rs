@@ -53,20 +53,27 @@ pub fn filled_fields(text: &str, own: &[Box<str>]) -> Vec<HeaderName> {
         field != "x-real-ip" && !matches!(forwarded, Some("for" | "host" | "port" | "proto"))
     });
 
-    // WebDAV's `Destination` names no user, and is often corrected by a map. Nor does a header that
-    // the snippet derives from the client's own copy, if it reads no identity.
-    let variables = directives
+    // WebDAV's `Destination` names no user, and is often corrected by a map.
+    fields.retain(|field| field != "destination" && !is_from_own_copy(field, &directives, own));
+    fields
+}
+
+/// Whether the snippet reads the client's copy of `field`, and no other built-in variable that may
+/// name a user. It can then only be correcting that copy.
+fn is_from_own_copy(field: &HeaderName, directives: &[Vec<String>], own: &[Box<str>]) -> bool {
+    let mut reads_copy = false;
+    for name in directives
         .iter()
         .flatten()
-        .flat_map(|word| variable_names(word));
-    let builtins = Vec::from_iter(variables.filter(|it| NginxVariable::find(it, &[]).is_some()));
-    fields.retain(|field| {
-        let is_copy = |it: &&str| matches!(NginxVariable::find(it, own), Some(NginxVariable::Field(source)) if source == field);
-        let is_derived = builtins.iter().any(is_copy)
-            && !builtins.iter().any(|it| may_name_user(it, field, own));
-        field != "destination" && !is_derived
-    });
-    fields
+        .flat_map(|word| variable_names(word))
+    {
+        match NginxVariable::find(name, &[]) {
+            Some(NginxVariable::Field(source)) if source == field => reads_copy = true,
+            Some(_) if may_name_user(name, field, own) => return false,
+            _ => {}
+        }
+    }
+    reads_copy
 }
 
 fn setter_like(word: &str) -> Option<&'static str> {

@@ -325,13 +325,13 @@ fn refusals_in(snippet: &str) -> String {
         .any(|it| it.contains(is_refusal) && !["allow", "deny"].contains(&&*it.name));
     let mut kept = String::new();
     for directive in all {
-        // A location that forwards nothing answers 404.
-        if directive.contains(is_refusal)
-            || directive.name == "location" && !directive.contains(forwards)
-            || directive.name != "location"
-                && reads_variables
-                && directive.contains(|it| it.name == "set")
-        {
+        let is_needed = if directive.name == "location" {
+            // A location that forwards nothing answers 404.
+            !directive.contains(forwards)
+        } else {
+            reads_variables && directive.contains(|it| it.name == "set")
+        };
+        if is_needed || directive.contains(is_refusal) {
             kept += &format!("{directive}\n");
         }
     }

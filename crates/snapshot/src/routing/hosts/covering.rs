@@ -49,20 +49,8 @@ impl HostConfig {
         let lacks = |guard: Guard<'_>| guard.may_refuse() && !request.route.has_guard(guard);
         let rule = self.longer_rule(request, taken, |rule| rule.guards().any(lacks))?;
 
-        // A pattern for preflights, or one that spells out more than the guarded path, is an
-        // exception that the author has made.
-        if let Some(selected) = selected.filter(|_| location.is_none()) {
-            let method = selected.conditions().and_then(|it| it.method.as_ref());
-            let pattern = self
-                .routes
-                .patterns()
-                .find(|(text, _)| *text == &*selected.path);
-            let spelled = pattern.and_then(|(_, it)| Some(it.regex()?.spelled_length(path)));
-            if method == Some(&Method::OPTIONS)
-                || spelled > Some(self.routes.stem(&rule.path).len())
-            {
-                return None;
-            }
+        if location.is_none() && selected.is_some_and(|it| self.is_exception(it, rule, path)) {
+            return None;
         }
 
         // An object's own locations keep or lose its guards by the rules of its annotation prefix.
@@ -71,6 +59,22 @@ impl HostConfig {
             route.is_some_and(|it| it.policy.has_location_of(&rule.owner, &location.path))
         };
         (!location.is_some_and(is_own)).then_some(rule)
+    }
+
+    /// Whether the author has plainly made `selected` public below `guarded`: it takes only
+    /// preflights, or its pattern spells out more of `path`.
+    fn is_exception(&self, selected: &Route, guarded: &Route, path: &str) -> bool {
+        let method = selected.conditions().and_then(|it| it.method.as_ref());
+        if method == Some(&Method::OPTIONS) {
+            return true;
+        }
+
+        let pattern = self
+            .routes
+            .patterns()
+            .find(|(text, _)| *text == &*selected.path);
+        let regex = pattern.and_then(|(_, pattern)| pattern.regex());
+        regex.is_some_and(|it| it.spelled_length(path) > self.routes.stem(&guarded.path).len())
     }
 
     /// Returns the most specific rule for the request and its Service, if that rule `is_guarded`
