@@ -153,7 +153,8 @@ impl Control {
             handover::backend_state::store(&self.workers, &self.settings);
         }
 
-        self.drain(closing).await;
+        tasks.health_checks.abort();
+        self.drain(closing, &supervisor).await;
         let limit_sharing = std::mem::take(&mut self.workers.limit_sharing);
         tokio::join!(tasks.spans.flush(), limit_sharing.finish());
         Ok(())

@@ -7,42 +7,33 @@
 //! A tenant chooses the path and the server, so a check must reach no more than a request can. The
 //! resolver has the workers' address rule, and workers also use the answers that it stores.
 
+mod clients;
 pub mod recovery;
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::HashMap;
-use std::io;
-use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use http::header::{CONNECTION, HOST, USER_AGENT};
-use http::{Request, StatusCode};
-use http_body_util::Full;
+use http::StatusCode;
 use portcullis_base::causes::with_causes;
 use portcullis_base::clock;
-use portcullis_base::http_exchange::{self, ExchangeError};
-use portcullis_net::connect::connect_unix;
 use portcullis_net::deadlines::Deadlines;
 use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
-use portcullis_snapshot::backends::endpoint_health::{EndpointHealth, HealthCheck};
+use portcullis_snapshot::backends::endpoint_health::{EndpointHealth, FailedCheck, HealthCheck};
 use portcullis_snapshot::mesh::edge::BackendLink;
 use portcullis_snapshot::shared::SharedSnapshot;
-use portcullis_tls::client::{Alpn, ClientTls, ClientTlsError};
-use portcullis_tls::hbone_client::TunnelTls;
-use tokio::net::TcpStream;
+use portcullis_tls::client::{ClientTls, MeshTls};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::task::{AbortHandle, spawn_local};
 use tokio::time::{sleep, timeout};
 
+use self::clients::{CheckClient, CheckClients};
 use crate::exchange::last_addresses::LastAddresses;
-use crate::upstream::admission;
-use crate::upstream::error::UpstreamError;
+use crate::upstream::pool::PoolLimits;
 use crate::upstream::resolver::{ApiServerAddresses, NameResolver, protected_by_mesh};
-use crate::upstream::tcp::with_fallback;
-use crate::upstream::tunnel::Tunnels;
+use crate::upstream::{MeshTransport, Upstream, admission};
 
 /// Consecutive failed checks after which an endpoint is unhealthy.
 const FAILURES: u32 = 3;
@@ -56,18 +47,10 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, thiserror::Error)]
 enum CheckError {
-    #[error("cannot connect: {0}")]
-    Connect(#[from] io::Error),
     #[error("cannot resolve the name: {0}")]
     Name(String),
-    #[error("TLS: {0}")]
-    Tls(#[from] ClientTlsError),
-    #[error("cannot open a tunnel: {0}")]
-    Tunnel(#[from] UpstreamError),
-    #[error("TLS to a Unix socket is not supported")]
-    TlsToSocket,
-    #[error(transparent)]
-    Http(#[from] ExchangeError),
+    #[error("{0}")]
+    Request(String),
     #[error("HTTP status {0}")]
     Status(StatusCode),
     #[error("no response within {} seconds", TIMEOUT.as_secs())]
@@ -90,8 +73,10 @@ struct HealthChecker {
     queues: RefCell<HashMap<Arc<str>, Rc<Mutex<()>>>>,
     resolver: NameResolver,
     shared: SharedSnapshot,
-    /// Created on first use, so that a gateway without a mesh runs no timer for tunnels.
-    tunnels: OnceCell<Rc<Tunnels>>,
+    clients: RefCell<CheckClients>,
+    mesh_tls: MeshTls,
+    /// Created on first use, so that a gateway without health checks runs no timer for it.
+    upstream: OnceCell<Rc<Upstream>>,
 }
 
 impl HealthChecker {
@@ -114,32 +99,37 @@ impl HealthChecker {
         })
     }
 
-    /// Returns the tunnel, with the edge identity, that requests use to reach this endpoint. A
-    /// STRICT pod would reject a direct check.
-    fn tunnel(&self, cluster: &Cluster, address: SocketAddr) -> Option<TunnelTls> {
-        // A backend with its own TLS is never reached through a tunnel.
-        if cluster.check.as_ref().is_some_and(|check| check.tls) {
-            return None;
-        }
+    /// Returns the tunnel or the certificate, with the edge identity, that requests use to reach
+    /// this endpoint. A STRICT pod would reject a direct check.
+    fn transport(
+        &self,
+        cluster: &Cluster,
+        endpoint: &Endpoint,
+        link: BackendLink,
+    ) -> MeshTransport {
         let snapshot = self.shared.load();
-        let namespace = &cluster.key.service.namespace;
-        let hop = snapshot
-            .edge_hop(BackendLink::Plain, address.ip(), namespace)
-            .filter(|hop| hop.principal.is_some())?;
-        admission::tunnel(&snapshot, &hop.identity.tunnels, address)
+        let address = endpoint.policy_address();
+        let hop = snapshot.edge_hop(link, address.ip(), &cluster.key.service.namespace);
+        match hop.filter(|hop| hop.principal.is_some()) {
+            Some(hop) => admission::transport(&snapshot, link, Some(hop.identity), address),
+            None => MeshTransport::default(),
+        }
     }
 
-    fn tunnels(&self) -> &Tunnels {
-        self.tunnels.get_or_init(|| {
+    fn upstream(&self) -> &Upstream {
+        self.upstream.get_or_init(|| {
             let deadlines = Deadlines::new();
-            let tunnels = Rc::new(Tunnels::new(deadlines.clone()));
-            let swept = tunnels.clone();
+            let limits = PoolLimits::new(&self.shared.load().settings);
+            let upstream = Upstream::new(limits, ClientTls::unverified(), deadlines.clone());
+            let upstream = Rc::new(upstream.with_mesh(self.mesh_tls.clone()));
+
+            let swept = upstream.clone();
             let sweep = move || {
                 swept.sweep();
                 Some(SWEEP_INTERVAL)
             };
             spawn_local(async move { deadlines.run(sweep).await });
-            tunnels
+            upstream
         })
     }
 }
@@ -175,6 +165,7 @@ pub async fn run(
     shared: SharedSnapshot,
     api_server: Option<Arc<ApiServerAddresses>>,
     last_addresses: Arc<LastAddresses>,
+    mesh_tls: MeshTls,
 ) {
     let mut resolver = NameResolver::default();
     resolver.api_server = api_server;
@@ -187,13 +178,18 @@ pub async fn run(
         queues: RefCell::default(),
         resolver,
         shared: shared.clone(),
-        tunnels: OnceCell::new(),
+        clients: RefCell::default(),
+        mesh_tls,
+        upstream: OnceCell::new(),
     });
     spawn_local(recovery::run(checker.clone()));
 
     let mut running = HashMap::new();
     loop {
         running = update_checks(shared.load().clusters.0.values(), running, &checker);
+        if !running.is_empty() {
+            checker.clients.replace(CheckClients::new(&shared.load()));
+        }
         checker
             .queues
             .borrow_mut()
@@ -291,9 +287,7 @@ impl CheckTarget {
                 // The semaphore is never closed.
                 let _permit = checker.permits.acquire().await;
                 drop(turn);
-                timeout(TIMEOUT, self.check(&checker))
-                    .await
-                    .unwrap_or(Err(CheckError::Timeout))
+                self.check(&checker).await
             };
 
             match outcome {
@@ -302,10 +296,6 @@ impl CheckTarget {
                     self.passed();
                 }
                 Err(error) => {
-                    self.health.set_check_status(match error {
-                        CheckError::Status(status) => Some(status),
-                        _ => None,
-                    });
                     failures += 1;
                     if failures >= FAILURES {
                         self.failed(&error);
@@ -331,80 +321,47 @@ impl CheckTarget {
         }
     }
 
-    /// Sends one check request. A 2xx or 3xx response passes.
+    /// Checks the endpoint once. It passes if it does for one of its routes, so that a mistake in
+    /// one route takes no server from the others.
     async fn check(&self, checker: &HealthChecker) -> Result<(), CheckError> {
         // Such an endpoint counts as healthy, as it would without the annotation.
         if !checker.may_check(&self.endpoint) {
             return Ok(());
         }
 
-        let status = match &*self.endpoint {
-            Endpoint::Unix(_) if self.check.tls => return Err(CheckError::TlsToSocket),
-            Endpoint::Unix(path) => {
-                http_exchange::status(connect_unix(path).await?, self.request("localhost")?).await?
+        let clients = checker.clients.borrow().of(&self.cluster.key);
+        let mut outcome = Ok(());
+        for client in clients {
+            outcome = self.send(&client, checker).await;
+            if outcome.is_ok() {
+                break;
             }
-            Endpoint::Address(address) => match checker.tunnel(&self.cluster, *address) {
-                Some(via) => {
-                    let tunnel = checker.tunnels().open(*address, &via).await?;
-                    http_exchange::status(tunnel, self.request(&address.to_string())?).await?
-                }
-                None => self.over_tcp().await?,
-            },
-            Endpoint::Name { .. } | Endpoint::Resolved(_) => self.over_tcp().await?,
-        };
-
-        if status.is_success() || status.is_redirection() {
-            Ok(())
-        } else {
-            Err(CheckError::Status(status))
         }
+        outcome
     }
 
-    async fn over_tcp(&self) -> Result<StatusCode, CheckError> {
-        let connected = with_fallback(&self.endpoint, TcpStream::connect).await;
-        let tcp = connected.unwrap_or_else(|| Err(io::ErrorKind::NotFound.into()))?;
+    /// Sends one check request. A 2xx or 3xx response passes.
+    async fn send(&self, client: &CheckClient, checker: &HealthChecker) -> Result<(), CheckError> {
+        let Self {
+            cluster, endpoint, ..
+        } = self;
+        let link = BackendLink::of_request(&client.policy, || false);
+        let transport = checker.transport(cluster, endpoint, link);
+        let host = client.host_at(endpoint);
+        let request = clients::request(&self.check.path, &host);
 
-        let peer = tcp.peer_addr()?;
-        let host = self.host(peer);
-        let default_port = if self.check.tls { 443 } else { 80 };
-        let request = match peer.port() {
-            port if port == default_port => self.request(&host)?,
-            port => self.request(&format!("{host}:{port}"))?,
+        let upstream = checker.upstream();
+        let sent = upstream.status_of(cluster, endpoint, transport, &client.policy, request);
+        let (status, error) = match timeout(TIMEOUT, sent).await {
+            Ok(Ok(status)) if status.is_success() || status.is_redirection() => return Ok(()),
+            Ok(Ok(status)) => (Some(status), CheckError::Status(status)),
+            Ok(Err(error)) => (None, CheckError::Request(with_causes(&error.into()))),
+            Err(_) => (None, CheckError::Timeout),
         };
-        if !self.check.tls {
-            return Ok(http_exchange::status(tcp, request).await?);
-        }
 
-        let tls = ClientTls::unverified()
-            .connect(tcp, &host, peer.ip(), Alpn::Http1)
-            .await?;
-        Ok(http_exchange::status(tls, request).await?)
-    }
-
-    /// Returns the server's name for `Host` and SNI. An IPv6 address has brackets.
-    fn host(&self, peer: SocketAddr) -> String {
-        let host = match (&self.check.host, &*self.endpoint) {
-            (Some(stated), _) => stated.clone(),
-            (None, Endpoint::Resolved(resolved)) => resolved.host.to_string(),
-            (None, _) => peer.ip().to_string(),
-        };
-        if host.contains(':') {
-            format!("[{host}]")
-        } else {
-            host
-        }
-    }
-
-    fn request(&self, authority: &str) -> Result<Request<Full<Bytes>>, ExchangeError> {
-        let mut request = Request::new(Full::default());
-        *request.uri_mut() = self.check.path.clone().into();
-        let fields = request.headers_mut();
-        fields.insert(HOST, authority.parse().map_err(|_| ExchangeError::Http)?);
-        fields.insert(
-            USER_AGENT,
-            http::HeaderValue::from_static("portcullis-health-check"),
-        );
-        fields.insert(CONNECTION, http::HeaderValue::from_static("close"));
-        Ok(request)
+        let tls = link != BackendLink::Plain;
+        let failed = FailedCheck { host, tls, status };
+        self.health.failed_check.store(Some(failed.into()));
+        Err(error)
     }
 }

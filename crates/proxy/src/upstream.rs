@@ -25,8 +25,9 @@ pub(crate) mod multiplexed;
 pub mod pool;
 mod pools;
 pub mod postgres;
+mod probe;
 mod relayed;
-mod replay;
+pub(crate) mod replay;
 pub mod resolver;
 pub mod retries;
 mod spare;
@@ -46,17 +47,17 @@ use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::net::IpAddr;
 use std::pin::pin;
+use std::ptr;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
-use std::{mem, ptr};
 
 use http::uri::Scheme;
 use http::{Method, header};
 use http_body::Body;
 use portcullis_base::fields::{Fields, Known};
-use portcullis_base::message::{Request, RequestParts, Response};
+use portcullis_base::message::{RequestParts, Response};
 use portcullis_base::names::canonical_host;
 use portcullis_net::deadlines::{Deadlines, Tick};
 use portcullis_net::liveness::LivenessProbe;
@@ -78,7 +79,7 @@ use self::bound::{BoundConnections, LoginBinding};
 use self::choice::abandonment::{AbandonmentGuard, is_subscription};
 use self::choice::outcome::RequestTimeout;
 use self::choice::{AttemptHistory, Dial, EndpointChoice, Preference};
-use self::connect::BackendConnector;
+use self::connect::{BackendConnector, confirm_server};
 use self::error::{FailureReason, RetrySafety, UpstreamError, connect_timeout, no_endpoint};
 use self::head::OutgoingHead;
 use self::http1::connection::{IdleCheck, UpstreamConnection};
@@ -216,8 +217,8 @@ impl Upstream {
         self.pools.set_limits(limits);
     }
 
-    /// Sends `request` to an endpoint of `backend` and waits for the response head. The body is
-    /// moved out of `request`. `admit` is called for each endpoint before anything is sent to it.
+    /// Sends a request to an endpoint of `backend` and waits for the response head. `admit` is
+    /// called for each endpoint before anything is sent to it.
     ///
     /// The caller must have removed hop-by-hop fields, except `Upgrade` in an upgrade request; a
     /// 101 then has the body [`ResponseBody::Upgraded`]. `Upgrade` is not sent to HTTP/2 backends,
@@ -234,14 +235,11 @@ impl Upstream {
         admit: &Admit<'_>,
         client_fields: &ClientFields,
         bound: Option<&BoundConnections>,
-        request: &mut Request<B>,
+        parts: &RequestParts,
+        body: &Replay<B>,
         interim: Option<&Interim>,
     ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
-        // The request is passed by reference, because each `async fn` in the call chain would store
-        // it twice.
-        let (parts, body) = request.parts_and_body();
         let mut check = Some(idle_check(&parts.method, body));
-        let body = Replay::new(mem::take(body));
 
         // CONNECT opens a tunnel, which cannot be forwarded as a request and a response.
         if parts.method == Method::CONNECT {
@@ -268,10 +266,7 @@ impl Upstream {
         // If the backend is a DNS name, its endpoints are the name's current addresses.
         let mut live = match configured.name() {
             None => LiveCluster::Configured(configured),
-            Some(_) => {
-                Box::pin(self.live_or_wait(configured, policy, notes, admit, started, &body))
-                    .await?
-            }
+            Some(_) => Box::pin(self.live_or_wait(configured, policy, notes, admit, body)).await?,
         };
 
         // An NTLM or Negotiate login ties the client to one endpoint and to dedicated connections.
@@ -287,8 +282,7 @@ impl Upstream {
             let Some(mut choice) = tried.next(cluster, preference) else {
                 // The backend may be restarting, so the request waits if its route allows that.
                 let error = no_endpoint(cluster);
-                live = Box::pin(self.wait(configured, policy, notes, admit, started, &body, error))
-                    .await?;
+                live = Box::pin(self.wait(configured, policy, notes, admit, body, error)).await?;
                 continue;
             };
             choice.stats = stats;
@@ -299,7 +293,7 @@ impl Upstream {
             // it.
             self.connector.check(endpoint)?;
 
-            let key = self.pool_key(endpoint, transport, policy, head);
+            let key = self.pool_key(configured, endpoint, transport, policy, head);
             let login_pools = binding
                 .as_ref()
                 .and_then(|binding| binding.pools(&key, || self.bound_pools()));
@@ -380,6 +374,8 @@ impl Upstream {
 
                 if let Some(notes) = notes {
                     failure.add_to(notes, endpoint);
+                    tried.deliveries = notes.deliveries.get();
+                    tried.has_later_chance = notes.has_standby || policy.backend_wait.is_enabled();
                 }
 
                 if configured.name().is_some()
@@ -404,7 +400,14 @@ impl Upstream {
                 else {
                     match outcome {
                         Ok(response) => return Ok(response),
-                        Err(error) => break 'attempt Err(retries.for_waiting(error, &parts.method)),
+                        Err(error) => {
+                            break 'attempt Err(retries.conclude(
+                                error,
+                                &parts.method,
+                                next,
+                                &tried,
+                            ));
+                        }
                     }
                 };
                 if !body.is_possible() {
@@ -428,9 +431,7 @@ impl Upstream {
 
             // With no retry left, a request that is safe to send again may wait for its backend.
             // Mapping the error keeps it from being stored in the future.
-            let wait = |error| {
-                Box::pin(self.wait(configured, policy, notes, admit, started, &body, error))
-            };
+            let wait = |error| Box::pin(self.wait(configured, policy, notes, admit, body, error));
             let delay = match retry.map_err(wait) {
                 Ok(delay) => delay,
                 Err(wait) => {
@@ -680,7 +681,12 @@ impl Upstream {
     ) -> Result<BackendStream, UpstreamError> {
         let connect = async {
             let dial = choice.dial(&self.deadlines, timeout);
-            let opened = self.dial(key, Some(&dial)).await;
+            let mut opened = self.dial(key, Some(&dial)).await;
+            if key.protocol == PoolProtocol::Http1
+                && let Some(health) = choice.health()
+            {
+                opened = confirm_server(opened, health).await;
+            }
             dial.conclude(opened)
         };
         let stream = self.deadlines.timeout(timeout, connect).await;
@@ -690,6 +696,7 @@ impl Upstream {
     /// Describes the connection that the request needs. Requests with equal keys share connections.
     fn pool_key(
         &self,
+        cluster: &Cluster,
         endpoint: &Endpoint,
         transport: MeshTransport,
         policy: &RoutePolicy,
@@ -714,7 +721,7 @@ impl Upstream {
             };
         }
 
-        let configured = policy.backend_tls.as_deref();
+        let configured = policy.tls_to(&cluster.key);
 
         // Mesh mTLS takes precedence over the route's TLS configuration, which takes precedence
         // over the default.
@@ -754,8 +761,8 @@ fn max_earlier_streams(too_late: u32) -> u32 {
 
 /// Selects the check for an idle connection. The thorough one costs a system call, which a
 /// repeatable request does not need.
-fn idle_check(method: &Method, body: &impl Body) -> IdleCheck {
-    if method.is_idempotent() && body.is_end_stream() {
+fn idle_check(method: &Method, body: &Replay<impl UploadBody>) -> IdleCheck {
+    if method.is_idempotent() && body.is_empty() {
         IdleCheck::Cheap
     } else {
         IdleCheck::Thorough

@@ -133,6 +133,34 @@ impl SiteSpec {
         SiteTarget::parse(self.annotations.get(STANDBY)?).ok()
     }
 
+    /// Returns the annotations that address and verify an `https://` standby as it would be as the
+    /// target. An option that names the server applies to both.
+    fn standby_annotations(&self) -> Vec<(&'static str, String)> {
+        let mut annotations = Vec::new();
+        let Some(standby) = self.standby().filter(|standby| standby.https) else {
+            return annotations;
+        };
+        let stated = |name| self.annotations.get(name).map(String::as_str);
+        let tls = &self.target_tls;
+
+        if stated("upstream-vhost").is_none() && !standby.preserves_host(tls) {
+            annotations.push(("default-backend-vhost", standby.https_authority()));
+        }
+
+        let is_named = stated("upstream-vhost")
+            .or(stated("proxy-ssl-name"))
+            .is_some();
+        let mut servers = self.targets.iter().chain([&standby]);
+        if !is_named
+            && stated("proxy-ssl-verify") != Some("off")
+            && servers.any(|server| server.is_verified(tls))
+        {
+            let name = tls.name.clone().unwrap_or_else(|| standby.host.to_string());
+            annotations.push(("default-backend-ssl-name", name));
+        }
+        annotations
+    }
+
     fn target_urls(&self) -> String {
         let urls: Vec<_> = self.targets.iter().map(SiteTarget::url).collect();
         urls.join(" ")
@@ -162,6 +190,8 @@ impl SiteSpec {
                 defaults.push(("wait-for-backend", "auto".into()));
             }
         }
+
+        defaults.extend(self.standby_annotations());
 
         // The backend needs the removed prefix to build its links.
         if !self.stripped.is_empty() {

@@ -144,18 +144,22 @@ fn a_recent_crash_is_a_problem() {
 fn crash_mark_survives_the_supervisor_in_state_directory() {
     let backend = Backend::echo();
     let folder = folder_with(&site(&backend));
-    let gateway = start_with_state(folder.path());
-    let [supervisor, generation] = gateway.processes();
-    freeze(supervisor);
-    limit_memory(generation);
-    fs::write(folder.path().join("staged"), large()).unwrap();
-    fs::rename(
+    let (staged, manifest) = (
         folder.path().join("staged"),
         folder.path().join("manifests/large.yaml"),
-    )
-    .unwrap();
-    eventually("the crash", || has_exited(generation));
-    drop(gateway);
+    );
+
+    // Without a supervisor, nothing shows how the generation ended, so only a repetition counts.
+    for _ in 0..2 {
+        _ = fs::remove_file(&manifest);
+        let gateway = start_with_state(folder.path());
+        let [supervisor, generation] = gateway.processes();
+        freeze(supervisor);
+        limit_memory(generation);
+        fs::write(&staged, large()).unwrap();
+        fs::rename(&staged, &manifest).unwrap();
+        eventually("the crash", || has_exited(generation));
+    }
 
     let gateway = start_with_state(folder.path());
     eventually("the refusal in the log", || gateway.log().contains(REFUSED));
@@ -178,6 +182,31 @@ fn a_kill_of_an_idle_generation_refuses_nothing() {
     });
     assert_eq!(statuses(&gateway, ["/"]), [200]);
     assert!(!gateway.admin("/api/v1/diagnostics").contains(REFUSED));
+}
+
+#[test]
+fn a_generation_that_loses_its_supervisor_frees_the_admin_port_while_it_drains() {
+    let backend = Backend::echo();
+    let gateway = Setup::new().manifest(site(&backend)).start();
+    let [supervisor, generation] = gateway.processes();
+    let mut client = gateway.client();
+    client.send("POST / HTTP/1.1\r\nHost: a.example\r\nContent-Length: 1\r\n\r\n");
+    eventually("the request", || {
+        gateway.metric("portcullis_requests_in_flight") == 1.0
+    });
+
+    gateway.terminate();
+    eventually("the drain", || {
+        gateway.log().contains("draining connections")
+    });
+    kill_process(supervisor, Signal::KILL).unwrap();
+    eventually("the port", || {
+        std::net::TcpStream::connect(gateway.admin).is_err()
+    });
+
+    assert!(!has_exited(generation));
+    client.send("a");
+    assert_eq!(client.response().status, 200);
 }
 
 /// Writes the file that a process would leave after refusing these Ingresses.

@@ -135,7 +135,7 @@ fn host_state_matches_what_clients_see() {
             "bare.example: fails: Failed handshake: InvalidCertificateRef Secret default/lost",
             "broken.test.example: fails: 500 response: BackendNotFound HTTPRoute default/broken",
             "early.example: fails: Certificate not yet valid: CertificateNotYetValid Secret default/early",
-            "half.test.example: degraded: Endpoint lost: EndpointUnhealthy Service default/half",
+            "half.test.example: degraded: Endpoint lost: EndpointUnhealthy Service default/half:80",
             "plain.test.example: works: Valid certificate",
             "route.test.example: works: Valid certificate",
             "split.test.example: degraded: Backend lost: BackendNotFound HTTPRoute default/split",

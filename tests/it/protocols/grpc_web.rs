@@ -74,8 +74,7 @@ fn binary_and_text_calls_reach_the_backend_as_grpc() {
 
     let requests = backend.requests();
     let types: Vec<_> = requests.iter().map(|it| it.field("content-type")).collect();
-    let (proto, plain) = (Some("application/grpc+proto"), Some("application/grpc"));
-    assert_eq!(types, [proto, plain, proto]);
+    assert_eq!(types, [Some("application/grpc"); 3]);
     for request in &requests {
         assert_eq!(request.field("te"), Some("trailers"));
         assert_eq!(request.body, message);

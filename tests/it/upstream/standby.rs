@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use portcullis_testing::backend::{After, Backend, refusing_address};
-use portcullis_testing::certificates::Authority;
+use portcullis_testing::certificates::{Authority, PemPair};
 use portcullis_testing::eventually;
 
 use crate::fixtures::gateway::{Gateway, Setup};
@@ -141,7 +141,7 @@ fn main_keeps_its_requests_if_the_standby_is_down_too() {
 }
 
 #[test]
-fn refused_connections_start_the_standby_unless_the_route_handles_them() {
+fn refused_requests_go_to_the_standby_unless_it_renders_errors() {
     let standby = Server::start("standby");
     let gateway = Setup::new()
         .manifest(external("main", refusing_address(), ""))
@@ -151,10 +151,10 @@ fn refused_connections_start_the_standby_unless_the_route_handles_them() {
         .ingress(&with_standby("pages").annotation("custom-http-errors", "404"))
         .start();
 
-    eventually("the standby", || served_by(&gateway, "plain") == "standby");
-    for host in ["waiting.example", "pages.example"] {
-        assert_eq!(gateway.client().get(host, "/").status, 502, "{host}");
+    for host in ["plain", "waiting"] {
+        assert_eq!(served_by(&gateway, host), "standby", "{host}");
     }
+    assert_eq!(gateway.client().get("pages.example", "/").status, 502);
 }
 
 #[test]
@@ -184,38 +184,184 @@ fn weighted_backend_that_is_down_gives_up_its_share() {
     });
 }
 
-#[test]
-fn checks_name_the_server_in_host_and_sni() {
-    let pair = Authority::new("test").leaf(&["localhost"]).issue();
+/// Returns an HTTPS server that responds with the name in SNI and the `Host` header, and records them.
+fn naming_server(pair: &PemPair) -> (Backend, Arc<Mutex<BTreeSet<String>>>) {
     let seen = Arc::new(Mutex::new(BTreeSet::new()));
     let record = seen.clone();
-    let server = Backend::secured(&pair, move |request, wire| {
-        let host = request.field("host").unwrap_or_default().to_owned();
-        record
-            .lock()
-            .unwrap()
-            .insert((wire.sni().unwrap_or_default(), host));
-        let _ = wire.send("HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
+    let server = Backend::secured(pair, move |request, wire| {
+        let host = request.field("host").unwrap_or_default();
+        let names = format!("{} {host}", wire.sni().unwrap_or_default());
+        record.lock().unwrap().insert(names.clone());
+        let length = names.len();
+        let _ = wire.send(format!(
+            "HTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\n{names}"
+        ));
         After::Close
     });
-    let port = server.address().port();
+    (server, seen)
+}
+
+#[test]
+fn checks_have_the_host_and_the_tls_options_of_their_route() {
+    let root = Authority::new("test");
+    let (server, seen) = naming_server(&root.leaf(&["api.example"]).issue());
+    let with = |annotations: &str| {
+        let metadata =
+            format!("web, annotations: {{portcullis.dev/backend-protocol: HTTPS, {annotations}}}");
+        route(&metadata, "backendRefs: [{name: main, port: 80}]")
+    };
     let gateway = Setup::new()
+        .trusting(&root.pem())
         .manifest(external("main", server.address(), CHECKED))
+        .named("route.yaml", &with(""))
+        .start();
+    let until_checked_as = |names: &str| eventually(names, || seen.lock().unwrap().contains(names));
+    until_checked_as("route.example route.example");
+
+    gateway.write(
+        "route.yaml",
+        &with("portcullis.dev/upstream-vhost: app.internal"),
+    );
+    until_checked_as("app.internal app.internal");
+
+    let policy = |name: &str| {
+        let spec = format!(
+            "targetRefs: [{{group: '', kind: Service, name: main}}], \
+             validation: {{hostname: {name}, wellKnownCACertificates: System}}"
+        );
+        object("BackendTLSPolicy", "main", &spec)
+    };
+    gateway.write("policy.yaml", &policy("api.example"));
+    until_checked_as("api.example app.internal");
+
+    gateway.write("policy.yaml", &policy("wrong.example"));
+    until_unhealthy(&gateway, 1.0);
+}
+
+#[test]
+fn an_https_standby_is_verified_for_its_own_name() {
+    let root = Authority::new("test");
+    let (standby, _) = naming_server(&root.leaf(&["standby.localhost"]).issue());
+    let (port, dead) = (standby.address().port(), refusing_address());
+    let site = |host: &str, standby: &str| {
+        format!(
+            "  {host}.example: {{to: 'https://main.localhost:{}', target-ca: ca.pem, ssl-redirect: false, \
+             default-backend: 'https://{standby}.localhost:{port}'}}\n",
+            dead.port()
+        )
+    };
+    let policy = |name: &str| {
+        let spec = format!(
+            "targetRefs: [{{group: '', kind: Service, name: {name}}}], \
+             validation: {{hostname: {name}.localhost, wellKnownCACertificates: System}}"
+        );
+        object("BackendTLSPolicy", name, &spec)
+    };
+    let sites = format!(
+        "kind: Sites\nsites:\n{}{}",
+        site("site", "standby"),
+        site("wrong", "other")
+    );
+    let gateway = Setup::new()
+        .trusting(&root.pem())
+        .named("ca.pem", &root.pem())
+        .named("sites.yaml", &sites)
+        .manifest(external("main", dead, "") + &policy("main"))
+        .manifest(external("standby", standby.address(), ""))
         .manifest(route(
-            "web, annotations: {portcullis.dev/backend-protocol: HTTPS}",
+            "web, annotations: {portcullis.dev/default-backend: standby}",
             "backendRefs: [{name: main, port: 80}]",
         ))
         .start();
-    let until_checked_as = |name: &str| {
-        let expected = (name.to_owned(), format!("{name}:{port}"));
-        eventually(name, || seen.lock().unwrap().contains(&expected));
-    };
-    until_checked_as("localhost");
 
-    let policy = "targetRefs: [{group: '', kind: Service, name: main}], \
-                  validation: {hostname: api.example, wellKnownCACertificates: System}";
-    gateway.write("policy.yaml", &object("BackendTLSPolicy", "main", policy));
-    until_checked_as("api.example");
+    // The first request finds the target down, and the second knows it.
+    for _ in 0..2 {
+        assert_eq!(
+            served_by(&gateway, "site"),
+            "standby.localhost site.example"
+        );
+        assert_eq!(gateway.client().get("wrong.example", "/").status, 502);
+    }
+
+    assert_eq!(gateway.client().get("route.example", "/").status, 502);
+    gateway.until_applied(|| gateway.write("policy.yaml", &policy("standby")));
+    assert_eq!(
+        served_by(&gateway, "route"),
+        "standby.localhost route.example"
+    );
+}
+
+#[test]
+fn a_failed_check_survives_the_addition_of_a_server() {
+    let [broken, second, third] = ["broken", "second", "third"].map(Server::start);
+    broken.fail(true);
+    let site = |servers: &[&Server]| {
+        let ports: Vec<_> = servers
+            .iter()
+            .map(|server| server.address().port())
+            .collect();
+        format!(
+            "kind: Sites\nsites:\n  site.example: {{to: {ports:?}, ssl-redirect: false, \
+             health-check-path: /up, health-check-interval: 1}}\n"
+        )
+    };
+    let gateway = Setup::new().named("sites.yaml", &site(&[&broken])).start();
+    until_unhealthy(&gateway, 1.0);
+
+    for servers in [&[&broken, &second][..], &[&third, &broken, &second]] {
+        gateway.until_applied(|| gateway.write("sites.yaml", &site(servers)));
+        for _ in 0..6 {
+            assert_ne!(served_by(&gateway, "site"), "broken");
+        }
+    }
+
+    broken.fail(false);
+    eventually("its return", || served_by(&gateway, "site") == "broken");
+}
+
+#[test]
+fn a_rewrite_does_not_fail_over_to_a_path_that_is_guarded_at_the_standby() {
+    let standby = Server::start("standby");
+    let public = Ingress::new("public", "a.example")
+        .path("ImplementationSpecific", "/public/(.*)", "main")
+        .annotation("use-regex", "true")
+        .annotation("rewrite-target", "/$1")
+        .annotation("default-backend", "standby");
+    let admin = Ingress::new("admin", "a.example")
+        .path("Prefix", "/admin", "standby")
+        .annotation("allowlist-source-range", "192.0.2.0/24");
+    let gateway = Setup::new()
+        .manifest(external("main", refusing_address(), ""))
+        .manifest(external("standby", standby.address(), ""))
+        .ingress(&public)
+        .ingress(&admin)
+        .start();
+
+    let status = |path| gateway.client().get("a.example", path).status;
+    assert_eq!(status("/public/admin"), 502);
+    assert_eq!(status("/public/news"), 200);
+    assert_eq!(standby.backend.lines(), ["GET /news"]);
+}
+
+#[test]
+fn each_dead_port_of_a_service_is_a_problem_of_its_own() {
+    let mut setup = Setup::new().manifest(
+        "{apiVersion: v1, kind: Service, metadata: {name: machine}, \
+         spec: {type: ExternalName, externalName: localhost}}",
+    );
+    for host in ["a", "b"] {
+        let port = format!("{{number: {}}}", refusing_address().port());
+        let ingress = Ingress::new(host, &format!("{host}.example"));
+        setup = setup.ingress(&ingress.path_to("Prefix", "/", "machine", &port));
+    }
+    let gateway = setup.start();
+    for host in ["a.example", "b.example"] {
+        assert_eq!(gateway.client().get(host, "/").status, 502);
+    }
+    eventually("two problems", || {
+        let problems = gateway.admin("/api/v1/problems");
+        problems.matches("accepts no connections").count() == 2
+    });
 }
 
 #[test]

@@ -404,7 +404,7 @@ fn a_request_that_must_not_be_repeated_does_not_wait() {
     assert_eq!(crashing.lines(), ["POST /", "GET /"]);
 }
 
-/// Returns a backend that acts like a published container port: it takes each request, and closes
+/// Returns a backend that acts like a port forwarder that reads each request first. It then closes
 /// the connection unless the server `is_up`.
 fn forwarder(is_up: &Arc<AtomicBool>) -> Backend {
     let is_up = is_up.clone();
@@ -426,13 +426,19 @@ fn idempotent_requests_wait_behind_a_port_forwarder() {
         is_up.store(false, Ordering::SeqCst);
         let before = port.requests().len();
         let mut client = waiting(&gateway, &request);
-        eventually("attempts after the retries", || {
-            port.requests().len() > before + 4
-        });
+        eventually("the retry", || port.requests().len() == before + 2);
+
+        // A response to any request shows that the server is back.
         is_up.store(true, Ordering::SeqCst);
+        eventually("the held request", || {
+            gateway.client().ask(GET).status == 200
+                && gateway.metric("portcullis_requests_in_flight") == 0.0
+        });
         assert_eq!(client.response().status, 200);
     }
-    assert_eq!(port.requests().last().unwrap().body, b"order");
+    let requests = port.requests();
+    let uploads = requests.iter().filter(|request| request.body == b"order");
+    assert_eq!(uploads.count(), 3);
 }
 
 /// The forwarder closes before the server's SETTINGS, so the call has not been sent.
@@ -471,7 +477,7 @@ fn a_site_behind_a_forwarder_waits_once_it_has_worked_even_after_a_restart() {
         .named("sites.yaml", &sites)
         .start();
     let ask = || gateway.tls_client("a.example").ask(GET).status;
-    assert_eq!((ask(), port.requests().len()), (502, 3));
+    assert_eq!((ask(), port.requests().len()), (502, 2));
 
     is_up.store(true, Ordering::SeqCst);
     assert_eq!(ask(), 200);
@@ -480,9 +486,7 @@ fn a_site_behind_a_forwarder_waits_once_it_has_worked_even_after_a_restart() {
     is_up.store(false, Ordering::SeqCst);
     let mut client = gateway.tls_client("a.example");
     client.send(GET);
-    eventually("an attempt after the retries", || {
-        port.requests().len() > 4 + 3
-    });
+    eventually("the retry", || port.requests().len() >= 3 + 2);
     is_up.store(true, Ordering::SeqCst);
     assert_eq!(client.response().status, 200);
 }

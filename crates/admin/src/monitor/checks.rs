@@ -224,6 +224,7 @@ impl<'a> HostChecks<'a> {
             ),
             repair: self.repairs.setting(key),
             since: self.now,
+            port: None,
         })
     }
 
@@ -384,6 +385,7 @@ impl<'a> HostChecks<'a> {
             message: sentence(&found.brief_message()),
             repair: self.repairs.of(found, object),
             since: self.now,
+            port: None,
         }
     }
 

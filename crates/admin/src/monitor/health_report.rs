@@ -484,7 +484,7 @@ impl ProblemPool<'_> {
 fn by_cause(mut problems: Vec<ServingProblem>) -> impl Iterator<Item = ServingProblem> {
     problems.sort_by_key(ServingProblem::rank);
     let mut causes = BTreeSet::new();
-    problems.retain(|problem| causes.insert((problem.reason, problem.object.clone())));
+    problems.retain(|problem| causes.insert(problem.cause()));
     problems.into_iter()
 }
 

@@ -48,9 +48,10 @@ fn is_relevant(change: &RecentChange, problem: &ServingProblem, hosts: &[&HostPa
             false
         }
         _ if change.object == object.to_string() => true,
-        // A change to another of the host's paths does not explain this Service's fault.
+        // A change to another of the host's paths does not explain this Service's fault, and another
+        // host may use another of its ports.
         ChangeKind::Route if object.kind == Kind::Service => {
-            change.backend == Some(object.to_string())
+            affects_host && change.backend == Some(object.to_string())
         }
         // A changed route can refer to a Secret that does not exist.
         ChangeKind::Route => affects_host && problem.reason == Reason::SecretNotFound,

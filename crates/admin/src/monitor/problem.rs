@@ -4,6 +4,7 @@ use std::hash::Hash;
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{ObjectRef, Reason};
+use portcullis_base::names::object::ServicePortRef;
 
 use serde::{Deserialize, Serialize};
 use time::macros::format_description;
@@ -35,6 +36,8 @@ pub struct ServingProblem {
     pub message: String,
     pub repair: Instructions,
     pub since: Timestamp,
+    /// The port of the Service in `object`, if the fault is one of its endpoints.
+    pub port: Option<ServicePortRef>,
 }
 
 /// A fix, in the words and commands that suit how the gateway was started.
@@ -67,14 +70,16 @@ impl ServingProblem {
         // Without an object in common, only the kind of fix shows that a cause is the same.
         let kind_of_fix = self.object.is_none().then_some(&self.repair.text);
         let advice = (kind_of_fix, repair);
-        (self.state, self.reason, &self.object, self.symptom, advice)
+        let place = (&self.object, &self.port);
+        (self.state, self.reason, place, self.symptom, advice)
     }
 
     /// Returns a text that is equal for all hosts that the same fault affects.
     pub fn cause(&self) -> String {
-        match &self.object {
-            Some(object) => format!("{} {object}", self.reason),
-            None => self.reason.to_string(),
+        match (&self.object, &self.port) {
+            (Some(object), Some(port)) => format!("{} {object}:{port}", self.reason),
+            (Some(object), None) => format!("{} {object}", self.reason),
+            (None, _) => self.reason.to_string(),
         }
     }
 }

@@ -12,7 +12,6 @@ mod tests;
 use std::borrow::Cow;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use http::StatusCode;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Repair};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
@@ -21,7 +20,7 @@ use portcullis_proxy::exchange::providers::OutageCause;
 use portcullis_settings::{Settings, schema};
 use portcullis_snapshot::backends::clusters::Endpoint;
 use portcullis_snapshot::backends::connect_history::ConnectFault;
-use portcullis_snapshot::backends::endpoint_health::HealthCheck;
+use portcullis_snapshot::backends::endpoint_health::{FailedCheck, HealthCheck};
 
 pub use self::mode::Mode;
 use super::configuration::Configuration;
@@ -204,12 +203,12 @@ impl<'a> Repairs<'a> {
         Instructions { text, ..general }
     }
 
-    /// Returns instructions for an endpoint that fails `check`, with `status` if it responds. The
-    /// command leaves out the check's query, which may hold a token.
+    /// Returns instructions for an endpoint that fails `check`. The command leaves out the check's
+    /// query, which may hold a token.
     pub fn health_check(
         endpoint: &Endpoint,
         check: &HealthCheck,
-        status: Option<StatusCode>,
+        failed: Option<&FailedCheck>,
     ) -> Instructions {
         let (mut flags, authority) = match endpoint {
             Endpoint::Unix(path) => (
@@ -218,16 +217,17 @@ impl<'a> Repairs<'a> {
             ),
             _ => (String::new(), endpoint.to_string()),
         };
-        if let Some(host) = &check.host {
+        if let Some(FailedCheck { host, .. }) = failed {
             flags += &format!(" --header {}", quote(&format!("Host: {host}")));
         }
-        if check.tls {
+        let tls = failed.map_or(check.tls, |failed| failed.tls);
+        if tls {
             flags += " --insecure";
         }
-        let scheme = if check.tls { "https" } else { "http" };
+        let scheme = if tls { "https" } else { "http" };
         let url = format!("{scheme}://{authority}{}", check.path.path());
 
-        let text = match status {
+        let text = match failed.and_then(|failed| failed.status) {
             Some(_) => {
                 format!("Check the log of the backend at {endpoint}, or correct health-check-path")
             }

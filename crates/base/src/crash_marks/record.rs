@@ -23,6 +23,9 @@ pub const PROBATION: i64 = 30;
 /// Seconds between the retries of several suspects, so that another crash has a single suspect.
 const STAGGER: i64 = 5;
 
+/// Seconds for which another crash on a suspect counts as a repetition.
+const MEMORY: i64 = 3600;
+
 /// How a process ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProcessExit {
@@ -207,14 +210,22 @@ impl<'a> CrashRecord<'a> {
         let is_sole = suspects.len() == 1;
         suspects.retain(|slot| slot.version().id != NO_OBJECT);
 
-        // A version that is known to be the cause is refused permanently. The others are retried at
-        // different times, so that another crash has a single suspect.
         for (place, slot) in (0..).zip(suspects) {
             let version = slot.version();
-            let is_repeated = refusals.iter().any(|known| known.version == version);
-            let is_proven = !slot.is_partial() && (slot.has(CAUSE) || exit == ProcessExit::Fault);
-            let is_cause = (is_sole && is_proven) || is_repeated;
-            let retry_at = (!is_cause).then_some(now + PROBATION + STAGGER * place);
+            let is_repeated = refusals.iter().any(|known| {
+                known.version == version && known.retry_at.is_none_or(|at| now - at < MEMORY)
+            });
+            let has_evidence = slot.has(CAUSE) || exit == ProcessExit::Fault;
+            let retry_at = if is_sole && (is_repeated || has_evidence && !slot.is_partial()) {
+                None
+            } else if is_repeated || has_evidence || slot.has(GREW) {
+                // Suspects are retried at different times, so that another crash has only one.
+                Some(now + PROBATION + STAGGER * place)
+            } else {
+                // Anyone may have sent the kill. This refusal is already over, and only remembers
+                // the suspect.
+                Some(now)
+            };
             merge(&mut refusals, [RefusedVersion { version, retry_at }]);
         }
         refusals
@@ -276,7 +287,7 @@ pub(super) mod tests {
         assert_eq!(after(marked(&[], &[1]), ProcessExit::Fault), [(1, None)]);
         assert_eq!(
             after(marked(&[], &[1]), ProcessExit::Killed),
-            [(1, Some(30))]
+            [(1, Some(0))]
         );
         assert_eq!(
             after(marked(&[], &[1, 2]), ProcessExit::Fault),
@@ -295,7 +306,17 @@ pub(super) mod tests {
         let first = marked(&[], &[1, 2]).refusals_after(ProcessExit::Killed, NOW);
         assert_eq!(
             after(marked(&first, &[2]), ProcessExit::Killed),
-            [(1, Some(30)), (2, None)]
+            [(1, Some(0)), (2, None)]
+        );
+        assert_eq!(
+            after(marked(&first, &[1, 2]), ProcessExit::Killed),
+            [(1, Some(30)), (2, Some(35))]
+        );
+
+        let old = marked(&[], &[1]).refusals_after(ProcessExit::Killed, NOW + -MEMORY);
+        assert_eq!(
+            after(marked(&old, &[1]), ProcessExit::Killed),
+            [(1, Some(0))]
         );
     }
 

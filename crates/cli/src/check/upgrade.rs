@@ -54,6 +54,7 @@ pub(super) fn changes(examined: &OfflineGateway, diagnostics: &[Diagnostic]) -> 
         {
             let mut messages = of_guards(snapshot, host, route);
             messages.extend(of_mesh(snapshot, route));
+            messages.extend(since_0_7::of_standby(snapshot, route));
             messages.extend(of_site(&examined.origins, host, route));
             if let Some(set) = annotations(&examined.store, route) {
                 messages.extend(of_annotations(examined, host, route, set));

@@ -158,8 +158,7 @@ pub(crate) fn compile_mesh_cluster(
 }
 
 /// Builds the health check from the Service's annotations. `set` is an Ingress that uses the
-/// backend, if any does. The check uses TLS if that Ingress's requests do, or else those of Gateway
-/// API routes.
+/// backend, if any does.
 fn health_check(
     store: &Store,
     settings: &Settings,
@@ -184,34 +183,25 @@ fn health_check(
         return (None, diagnostics);
     };
 
-    let (protocol, tls_policy) = match set {
-        Some(set) => (Some(set.effects.backend.protocol()), None),
-        None => (
-            backends::stated_protocol(store, key),
-            backend_tls::applying(store, &key.service, port.name()),
-        ),
+    let protocol = match set {
+        Some(set) => Some(set.effects.backend.protocol()),
+        None => backends::stated_protocol(store, key),
     };
-    let tls = match protocol {
-        // Health checks use HTTP/1.1, which gRPC backends may not support.
-        Some(BackendProtocol::H2c | BackendProtocol::Grpcs) => {
-            diagnostics.push(annotations::health_check_of_grpc(&key.service));
-            return (None, diagnostics);
-        }
-        Some(BackendProtocol::Https) => true,
-        // These do not settle the question: HTTP/1.1 is also the default, and a health check has no
-        // client whose scheme it could follow.
-        Some(BackendProtocol::Http1 | BackendProtocol::ClientScheme) | None => {
-            port.is_https() || tls_policy.is_some()
-        }
-    };
+    // Health checks use HTTP/1.1, which gRPC backends may not support.
+    if protocol.is_some_and(BackendProtocol::is_http2) {
+        diagnostics.push(annotations::health_check_of_grpc(&key.service));
+        return (None, diagnostics);
+    }
 
-    let check = HealthCheck {
-        path,
-        interval,
-        tls,
-        host: tls_policy.map(|policy| policy.host.clone()),
-    };
-    (Some(check), diagnostics)
+    let tls = port.is_https() || backend_tls::applying(store, &key.service, port.name()).is_some();
+    (
+        Some(HealthCheck {
+            path,
+            interval,
+            tls,
+        }),
+        diagnostics,
+    )
 }
 
 /// The options of a backend that gets HTTP requests.

@@ -11,10 +11,21 @@ use crate::routing::gateways::assessments::Assessments;
 use crate::{Compiled, same};
 
 pub(crate) fn compile_clusters(input: PhaseInput<'_>, out: &mut PhaseOutput<'_>) {
+    let before = out.snapshot.clusters.clone();
     for key in &input.scope.clusters {
         // Routes reach a port through its endpoints or, with `service-upstream`, its ClusterIP.
         for variant in [key.via_endpoints(), key.via_cluster_ip()] {
             update_cluster(input, &variant, out);
+        }
+    }
+
+    // An edit of a site's targets replaces its Service, but the servers that stay are the same.
+    let keys = &input.scope.clusters;
+    let earlier = keys.iter().filter_map(|key| before.get(key));
+    for failing in earlier.filter(|it| it.check.is_some() && it.live().failing().next().is_some()) {
+        let added = keys.iter().filter(|key| before.get(key).is_none());
+        for cluster in added.filter_map(|key| out.snapshot.clusters.get(key)) {
+            cluster.inherit_failed_checks(failing);
         }
     }
 }

@@ -466,6 +466,9 @@ fn add_backend_tls(
         return close("proxy-ssl-fingerprint", Reason::InvalidAnnotation, problem);
     }
     policy.backend_tls = Some(backend_tls::resolve(stated, store, for_backends)?);
+    if let Some(of_standby) = stated.for_standby() {
+        policy.standby_tls = Some(backend_tls::resolve(&of_standby, store, for_backends)?);
+    }
 
     // Without `proxy-ssl-secret` there is no client certificate to check. An invalid name has
     // already failed above.

@@ -568,7 +568,7 @@ fn annotations_of_a_service_configure_health_checks() {
     world.apply([checked("/b", Some("https"))]);
     assert_eq!(check(&world), Some(("/b".into(), true)));
     world.apply([checked("/b", None), ingress("HTTPS")]);
-    assert_eq!(check(&world), Some(("/b".into(), true)));
+    assert_eq!(check(&world), Some(("/b".into(), false)));
     world.apply([ingress("GRPC")]);
     assert_eq!(
         (check(&world), world.reasons()),

@@ -66,6 +66,7 @@ pub struct NoManifests;
 
 /// The control loop's ends of the channels to its background tasks.
 pub(super) struct Tasks {
+    pub health_checks: tokio::task::JoinHandle<()>,
     pub reloads: mpsc::Receiver<SettingsReload>,
     pub config_map: config_map::ConfigMapRelay,
     pub zone: watch::Receiver<zone::ZoneLookup>,
@@ -164,10 +165,11 @@ impl Control {
         }
 
         // This must follow `watch_cluster`, which sets `api_server` and so enables the address rule.
-        spawn_local(health_checks::run(
+        let health_checks = spawn_local(health_checks::run(
             self.workers.shared.clone(),
             self.workers.api_server.clone(),
             self.workers.last_addresses.clone(),
+            self.workers.mesh_tls.clone(),
         ));
 
         // These two use the API client, which the source has created.
@@ -177,6 +179,7 @@ impl Control {
         let config_map = config_map::ConfigMapRelay::new(inputs.config_map.clone());
         let reloads = start_reloader(inputs, loaded, &config_map);
         Ok(Tasks {
+            health_checks,
             reloads,
             config_map,
             zone,

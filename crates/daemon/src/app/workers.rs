@@ -38,7 +38,7 @@ pub(crate) struct WorkerPool {
     /// Each worker's sockets. Empty once the workers have started.
     listeners: Vec<Vec<WorkerListener>>,
     pub shared: SharedSnapshot,
-    mesh_tls: MeshTls,
+    pub mesh_tls: MeshTls,
     /// Set in a cluster, before the workers start.
     pub api_server: Option<Arc<ApiServerAddresses>>,
     pub stats: Vec<Arc<WorkerStats>>,

@@ -1,7 +1,7 @@
 //! What the attempts of a request leave for its record.
 
 use std::cell::{Cell, RefCell};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use http::StatusCode;
 use portcullis_snapshot::backends::clusters::Endpoint;
@@ -14,6 +14,10 @@ const MAX_LOGGED: usize = 16;
 pub struct AttemptNotes {
     /// Set if the request is dropped while its response is overdue.
     pub is_abandoned: Cell<bool>,
+    /// A standby takes the request if its backend fails.
+    pub has_standby: bool,
+    /// The failed attempts that a server may have received, at the backend and at its standby.
+    pub deliveries: Cell<u8>,
     sent: Instant,
     failures: RefCell<Option<Box<Failures>>>,
 }
@@ -35,9 +39,16 @@ impl AttemptNotes {
     pub fn new(sent: Instant) -> Self {
         Self {
             is_abandoned: Cell::new(false),
+            has_standby: false,
+            deliveries: Cell::new(0),
             sent,
             failures: RefCell::new(None),
         }
+    }
+
+    /// Returns the time since the first attempt started.
+    pub fn elapsed(&self) -> Duration {
+        self.sent.elapsed()
     }
 
     /// Notes a failed attempt. `reason` is empty if the endpoint has responded with `status`.

@@ -244,6 +244,15 @@ impl RequestRecord {
         }
     }
 
+    /// Notes that the default backend responds instead of the Service of `route`.
+    pub fn count_standby(&mut self, route: &Route) {
+        // Only a Gateway API backend has `service_stats`. Unlike an Ingress canary, it keeps its
+        // share while it is down, so the response must not count as a success of that Service.
+        if route.service_stats.is_some() {
+            self.hidden_failure = Some(StatusCode::SERVICE_UNAVAILABLE);
+        }
+    }
+
     /// Returns a guard that must be held while endpoints are tried, from the time `sent`.
     pub fn attempts<'a>(
         &'a mut self,

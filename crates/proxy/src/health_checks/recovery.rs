@@ -17,6 +17,7 @@ use portcullis_snapshot::backends::clusters::resolution::LiveCluster;
 use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
 use portcullis_snapshot::backends::connect_history::ConnectFault;
 use portcullis_snapshot::backends::endpoint_health::{ConnectPermit, EndpointHealth, Moment};
+use portcullis_snapshot::mesh::edge::BackendLink;
 use portcullis_tls::client::{Alpn, ClientTls};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::net::TcpStream;
@@ -32,9 +33,6 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a connection must stay open. A port forwarder accepts connections for a server that is
 /// down, and then closes them.
 const MIN_OPEN: Duration = Duration::from_millis(500);
-/// Less than [`TIMEOUT`], because a silent handshake must not postpone trials: the endpoint may
-/// serve other routes without TLS.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of probes in one round.
 const MAX_PROBES: usize = 128;
 
@@ -100,10 +98,8 @@ fn probes_of(cluster: &Cluster, checker: &HealthChecker) -> Vec<Probe> {
         };
 
         // A direct connection says nothing about a tunnel.
-        let mut addresses = endpoint.addresses();
-        if checker.may_check(endpoint)
-            && addresses.all(|address| checker.tunnel(cluster, address).is_none())
-        {
+        let transport = checker.transport(cluster, endpoint, BackendLink::Plain);
+        if checker.may_check(endpoint) && transport.tunnel.is_none() {
             probes.push(Probe::Connect(endpoint.clone(), health.clone()));
         }
     }
@@ -126,8 +122,9 @@ impl Probe {
         let outcome = timeout(TIMEOUT, connect(endpoint, health)).await;
         if !matches!(outcome, Ok(Ok(true))) {
             health.connect_failed(ConnectPermit::WITHOUT_CHOICE, Moment::now(), clock::now());
-            // A server that closes a silent connection may still serve a request.
-            if !matches!(outcome, Ok(Ok(false))) {
+            // A silent handshake postpones nothing, because the endpoint may serve other routes
+            // without TLS.
+            if health.connects.fault() != Some(ConnectFault::NoHandshake) {
                 health.postpone_trial(Moment::now());
             }
             return;
@@ -158,11 +155,7 @@ async fn connect(endpoint: &Endpoint, health: &EndpointHealth) -> io::Result<boo
         _ => address.to_string(),
     };
     let tls = ClientTls::unverified();
-    let handshake = tls.connect(tcp, &name, address, Alpn::None);
-    Ok(matches!(
-        timeout(HANDSHAKE_TIMEOUT, handshake).await,
-        Ok(Ok(_))
-    ))
+    Ok(tls.connect(tcp, &name, address, Alpn::None).await.is_ok())
 }
 
 /// Returns whether the server waits for the client, or speaks first.

@@ -18,7 +18,7 @@ use portcullis_telemetry::reasons::Reason;
 
 use super::connection::ClientConnection;
 use super::context::{CoveringRule, RequestContext};
-use super::prepare::{destination, rewrite};
+use super::prepare::destination;
 use super::receive::request::ClientRequest;
 use super::refusal::Refusal;
 pub use super::refusal::RefusedBy;
@@ -207,19 +207,14 @@ impl ClientConnection {
             route::redirects::follow(&request, &matched.route, context.scripted.as_deref())?;
         }
 
-        let destination = destination::choose(
+        let mut destination = destination::choose(
             &request,
             matched.route,
             matched.service,
             context.scripted.as_deref(),
             &mut context.record,
         )?;
-        let rewritten = rewrite::plan(
-            &request,
-            &destination.route,
-            &destination.cluster,
-            &mut context.scripted,
-        )?;
+        let rewritten = destination.plan_rewrite(&request, &mut context.scripted)?;
         let target = rewritten
             .and_then(|rewritten| rewritten.target)
             .or_else(|| Some(request.uri().clone()));

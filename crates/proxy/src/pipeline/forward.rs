@@ -3,6 +3,7 @@
 pub mod mesh_request;
 pub mod send;
 
+use std::mem::take;
 use std::pin::pin;
 use std::time::Instant;
 
@@ -10,6 +11,7 @@ use portcullis_base::message::Response;
 use portcullis_snapshot::routing::hosts::Route;
 use portcullis_telemetry::logging::is_debug;
 
+use self::send::send;
 use super::context::RequestContext;
 use super::prepare::BackendRequest;
 use super::{accel, buffering, debug_log, respond, scripted};
@@ -17,6 +19,7 @@ use crate::client::body::RequestBody;
 use crate::exchange::interim::Interim;
 use crate::upstream::SelectedBackend;
 use crate::upstream::body::ResponseBody;
+use crate::upstream::replay::Replay;
 
 /// Returns the backend's response, or the gateway's error response if there is none.
 #[inline]
@@ -46,23 +49,62 @@ pub async fn forward(
         guard.set_grant(grant);
     }
 
+    let mut uses_standby = false;
     let forwarded = {
-        let attempts = context.record.attempts(&guard, sent);
-        // Without `pin!`, the large future is built on the stack and copied.
-        pin!(send::send(
-            connection,
-            &guard,
-            SelectedBackend {
-                notes: Some(&attempts.notes),
+        let mut attempts = context.record.attempts(&guard, sent);
+        attempts.notes.has_standby = destination.standby.is_some();
+        let backend = SelectedBackend {
+            notes: Some(&attempts.notes),
+            ..backend
+        };
+        let body = Replay::new(take(head.body_mut()));
+
+        'sent: {
+            let standby = {
+                // Without `pin!`, the large future is built on the stack and copied.
+                let outcome = pin!(send(
+                    connection,
+                    &guard,
+                    backend,
+                    about_client,
+                    head,
+                    &body,
+                    &retries,
+                    interim
+                ))
+                .await;
+                match (&outcome, &destination.standby) {
+                    (Err(error), Some(standby)) if error.allows_standby() && body.is_possible() => {
+                        standby
+                    }
+                    _ => break 'sent outcome,
+                }
+            };
+
+            uses_standby = true;
+            attempts.notes.add_retry();
+            destination.route.policy.address_standby(head.headers_mut());
+            let backend = SelectedBackend {
+                cluster: standby,
+                preference: None,
                 ..backend
-            },
-            about_client,
-            head,
-            &retries,
-            interim
-        ))
-        .await
+            };
+            Box::pin(send(
+                connection,
+                &guard,
+                backend,
+                about_client,
+                head,
+                &body,
+                &retries,
+                interim,
+            ))
+            .await
+        }
     };
+    if uses_standby {
+        context.record.count_standby(&destination.route);
+    }
 
     if is_debug() {
         let outcome = forwarded.as_ref().map(Response::status);

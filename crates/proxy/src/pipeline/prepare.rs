@@ -65,9 +65,8 @@ pub fn prepare<'a>(
 
     let scripted = context.scripted.as_deref();
     let selected = destination::choose(&request, route, service, scripted, &mut context.record)
-        .and_then(|destination| {
-            let RequestDestination { route, cluster, .. } = &destination;
-            let rewritten = rewrite::plan(&request, route, cluster, &mut context.scripted)?;
+        .and_then(|mut destination| {
+            let rewritten = destination.plan_rewrite(&request, &mut context.scripted)?;
             Ok((destination, rewritten))
         });
 
@@ -152,18 +151,22 @@ pub fn prepare<'a>(
         write_user_fields(&admitted, head, &mut about_client);
     }
 
-    // ingress-nginx tells the default backend that it stands in for a Service without endpoints.
-    if destination.is_fallback() && context.settings.settings.is_nginx() {
-        let mut writer = FieldWriter {
-            headers: head.headers_mut(),
-            about_client: &mut about_client,
-        };
-        writer.describe_error(&destination.route, StatusCode::SERVICE_UNAVAILABLE);
-    }
-
     if let Some(rewritten) = rewritten {
         rewritten.apply(head);
     }
+    if destination.is_fallback() {
+        policy.address_standby(head.headers_mut());
+
+        // ingress-nginx tells the default backend that it stands in for a Service without endpoints.
+        if context.settings.settings.is_nginx() {
+            let mut writer = FieldWriter {
+                headers: head.headers_mut(),
+                about_client: &mut about_client,
+            };
+            writer.describe_error(&destination.route, StatusCode::SERVICE_UNAVAILABLE);
+        }
+    }
+
     // A waypoint passes on what two workloads have agreed to speak.
     if is_grpc && visitor.connection.tunnel.is_none() {
         context.plan.grpc_web = grpc_web::translate(head, max_body);

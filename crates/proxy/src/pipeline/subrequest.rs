@@ -48,6 +48,7 @@ use crate::upstream::SelectedBackend;
 use crate::upstream::admission::admit;
 use crate::upstream::body::{DRAIN_TIME, MAX_DRAINED, ResponseBody};
 use crate::upstream::error::UpstreamError;
+use crate::upstream::replay::Replay;
 use crate::upstream::resolver::FailingEndpoints;
 use crate::upstream::retries::RetryLimits;
 
@@ -358,6 +359,9 @@ pub async fn send_to(
         .await?;
     }
 
+    let (parts, body) = request.parts_and_body();
+    let body = Replay::new(std::mem::take(body));
+
     // The two `None` arguments mean that a subrequest uses no connection that is bound to the
     // client, and forwards no interim responses.
     let mut response = pipeline
@@ -368,7 +372,8 @@ pub async fn send_to(
             &admit,
             &about_client,
             None,
-            request,
+            parts,
+            &body,
             None,
         )
         .await?;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
-use portcullis_snapshot::mesh::edge::BackendLink;
+use portcullis_snapshot::mesh::edge::{BackendLink, EdgeIdentity};
 use portcullis_tls::hbone_client::{HboneClient, TunnelTls};
 
 use super::MeshTransport;
@@ -52,30 +52,41 @@ pub fn admit(
         take_slot(worker, snapshot, guard, cluster)?;
 
         let edge = edge.map(|hop| hop.identity);
-        Ok(match link {
-            BackendLink::Plain => {
-                // A tunnel presents the edge identity, which stands for clients without a mesh
-                // identity, if there is one. Otherwise it presents the gateway's own.
-                let client = match edge {
-                    Some(edge) => Some(&edge.tunnels),
-                    None => snapshot.hbone_client.as_ref(),
-                };
-                MeshTransport {
-                    tunnel: client.and_then(|client| tunnel(snapshot, client, address)),
-                    ..MeshTransport::default()
-                }
-            }
-            // With `backend-mtls`, the backend must present the identity of the workload at its
-            // address, if that is unambiguous.
-            BackendLink::MeshTls => MeshTransport {
-                tunnel: None,
-                identity: snapshot.workloads.only_at(address.ip()).cloned(),
-                edge: edge.cloned(),
-            },
-            // The route's own TLS and UDP use neither a tunnel nor a mesh certificate.
-            BackendLink::Direct => MeshTransport::default(),
-        })
+        Ok(transport(snapshot, link, edge, address))
     })
+}
+
+/// Returns how the mesh requires `address` to be reached. `edge` is the edge identity, if it stands
+/// for the client.
+#[inline]
+pub fn transport(
+    snapshot: &Snapshot,
+    link: BackendLink,
+    edge: Option<&Arc<EdgeIdentity>>,
+    address: SocketAddr,
+) -> MeshTransport {
+    match link {
+        BackendLink::Plain => {
+            // Without the edge identity, a tunnel presents the gateway's own.
+            let client = match edge {
+                Some(edge) => Some(&edge.tunnels),
+                None => snapshot.hbone_client.as_ref(),
+            };
+            MeshTransport {
+                tunnel: client.and_then(|client| tunnel(snapshot, client, address)),
+                ..MeshTransport::default()
+            }
+        }
+        // With `backend-mtls`, the backend must present the identity of the workload at its
+        // address, if that is unambiguous.
+        BackendLink::MeshTls => MeshTransport {
+            tunnel: None,
+            identity: snapshot.workloads.only_at(address.ip()).cloned(),
+            edge: edge.cloned(),
+        },
+        // The route's own TLS and UDP use neither a tunnel nor a mesh certificate.
+        BackendLink::Direct => MeshTransport::default(),
+    }
 }
 
 /// Counts the exchange at its backend, unless it is counted already.

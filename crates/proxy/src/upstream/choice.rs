@@ -80,6 +80,10 @@ pub struct AttemptHistory {
     pub next: NextEndpoint,
     /// Attempts since the last HTTPRoute retry.
     pub tries: usize,
+    /// Attempts that a server may have received.
+    pub deliveries: u8,
+    /// After its retries, the request can still wait for its backend, or go to a standby.
+    pub has_later_chance: bool,
     /// Retries made under the HTTPRoute's `retry` field.
     pub rule_retries: u32,
     /// Attempts that ended with a graceful GOAWAY. They do not count as `tries`.
@@ -248,8 +252,8 @@ impl AttemptHistory {
         self.earlier = self.earlier.iter().copied().filter_map(moved).collect();
     }
 
-    /// Makes all endpoints candidates again. Only the attempt that led to the wait is refunded, so
-    /// waiting never sends a request more often than the retry policy allows.
+    /// Makes all endpoints candidates again, and refunds the attempt that led to the wait. A
+    /// delivery is never refunded.
     pub fn resume_after_wait(&mut self) {
         self.last = None;
         self.earlier.clear();

@@ -3,14 +3,19 @@
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use portcullis_net::buffers::limit_unsent;
 use portcullis_net::connect::connect_unix;
 use portcullis_net::deadlines::Deadlines;
 use portcullis_snapshot::backends::clusters::Endpoint;
+use portcullis_snapshot::backends::endpoint_health::EndpointHealth;
 use portcullis_snapshot::mesh::policies;
 use portcullis_tls::client::{Alpn, SecuredStream};
+use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 use super::choice::Dial;
 use super::error::{FailureReason, RetrySafety, UpstreamError};
@@ -20,6 +25,9 @@ use super::resolver::NameResolver;
 use super::stream::BackendStream;
 use super::tcp::{connect_address, with_fallback};
 use super::tunnel::Tunnels;
+
+/// How long a port forwarder takes at most to close a connection whose server is down.
+const FORWARDER_DELAY: Duration = Duration::from_millis(100);
 
 /// Opens the backend connections of one worker.
 pub struct BackendConnector {
@@ -103,6 +111,27 @@ impl BackendConnector {
         tls.map(|tls| BackendStream::Tls(Box::new(SecuredStream::new(tls))))
             .map_err(|error| UpstreamError::from(error).retry(RetrySafety::Safe))
     }
+}
+
+/// Keeps a new connection silent for a moment if the endpoint has dropped a request, and fails if it
+/// closes meanwhile. No request is then lost to a port forwarder whose server is down.
+pub async fn confirm_server(
+    opened: Result<BackendStream, UpstreamError>,
+    health: &EndpointHealth,
+) -> Result<BackendStream, UpstreamError> {
+    let mut stream = opened?;
+    if !health.drops_connections.load(Ordering::Relaxed) {
+        return Ok(stream);
+    }
+
+    // An HTTP/1 server never speaks first, so whatever arrives ends the connection.
+    if timeout(FORWARDER_DELAY, stream.read_u8()).await.is_ok() {
+        return Err(UpstreamError::new(FailureReason::ConnectRefused)
+            .caused_by("the port closes connections before a request is sent")
+            .retry(RetrySafety::Safe));
+    }
+    health.drops_connections.store(false, Ordering::Relaxed);
+    Ok(stream)
 }
 
 /// Connects over TCP. Fails for a Unix socket, which gets here only if TLS is configured.

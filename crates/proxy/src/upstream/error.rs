@@ -151,7 +151,11 @@ impl UpstreamError {
     /// Whether the backend has closed a connection, and the request can be sent again. A port
     /// forwarder closes each connection while its server is down.
     pub fn is_connection_lost(&self) -> bool {
-        let is_closed = matches!(
+        self.may_repeat() && (self.is_stale || self.is_closed())
+    }
+
+    fn is_closed(&self) -> bool {
+        matches!(
             self.reason,
             FailureReason::Closed
                 | FailureReason::SendFailed
@@ -159,8 +163,21 @@ impl UpstreamError {
         ) || matches!(
             self.http2_cause(),
             Some(Http2Error::Closed | Http2Error::Io(_))
-        );
-        self.retry == RetrySafety::Safe && (self.is_stale || is_closed)
+        )
+    }
+
+    /// Whether a new connection has closed without a response, after the request was written to it.
+    pub fn has_dropped_request(&self) -> bool {
+        self.is_closed() && !self.is_stale && self.retry != RetrySafety::Safe
+    }
+
+    /// Whether the backend has failed, and the request may be sent to another one.
+    pub fn allows_standby(&self) -> bool {
+        self.may_be_restart() || self.may_repeat() && self.is_backend_fault()
+    }
+
+    fn may_repeat(&self) -> bool {
+        matches!(self.retry, RetrySafety::Safe | RetrySafety::Allowed)
     }
 
     pub fn retry(mut self, retry: RetrySafety) -> Self {
@@ -245,13 +262,13 @@ impl From<ClientTlsError> for UpstreamError {
 /// Whether the request can be sent again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RetrySafety {
-    /// No backend has received the request, or the backend has declared it unprocessed. After its
-    /// last retry, an idempotent request that may wait for its backend counts as well.
+    /// No backend has received the request, or the backend has declared it unprocessed.
     Safe,
-    /// The backend closed a reused connection before it sent a response. It probably did not
-    /// process the request, but this is not certain, so only idempotent methods are retried
-    /// (RFC 9110, section 9.2.2).
+    /// The backend has sent no response, but may have processed the request, so only idempotent
+    /// methods are retried (RFC 9110, section 9.2.2).
     IfIdempotent,
+    /// Like `IfIdempotent`, and the retry policy has granted this request another delivery.
+    Allowed,
     Never,
 }
 

@@ -4,7 +4,7 @@ use http::StatusCode;
 use portcullis_base::fields::Fields;
 use portcullis_net::deadlines::Deadline;
 
-use super::error::UpstreamError;
+use super::error::{RetrySafety, UpstreamError};
 use super::timer::{ExchangeTimer, ResponseWait};
 use crate::exchange::interim::Interim;
 
@@ -56,5 +56,16 @@ impl<'a> PendingHead<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Forbids a retry after an interim response other than 100, which shows that the backend has
+    /// started to process the request.
+    #[cold]
+    pub fn limit_retry(&self, error: UpstreamError) -> UpstreamError {
+        if self.has_started {
+            error.retry(RetrySafety::Never)
+        } else {
+            error
+        }
     }
 }

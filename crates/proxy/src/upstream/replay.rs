@@ -21,6 +21,7 @@ const READ_AHEAD: usize = 16 << 10;
 
 /// A request body that all attempts share, or `None` without a body. Dropping it releases the kept
 /// data.
+#[derive(Default)]
 pub struct Replay<B>(Option<Rc<RefCell<ReplaySource<B>>>>);
 
 /// The body for one attempt: the kept data, then the rest from the client. The default is empty.
@@ -69,6 +70,11 @@ impl<B: UploadBody> Replay<B> {
             unread: BufferedFrames::default(),
         };
         Self(Some(Rc::new(RefCell::new(source))))
+    }
+
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_none()
     }
 
     /// Whether the client has sent the whole body.

@@ -10,7 +10,7 @@ use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
 use portcullis_snapshot::backends::retries::{AttemptRules, RetryRules};
 
 use super::choice::{AttemptHistory, NextEndpoint};
-use super::error::{RequestPhase, RetrySafety, UpstreamError};
+use super::error::{FailureReason, RequestPhase, RetrySafety, UpstreamError};
 use crate::exchange::attempts::AttemptNotes;
 
 /// Upper bound for `proxy-next-upstream-tries`.
@@ -29,6 +29,8 @@ pub struct RetryLimits<'a> {
     pub non_idempotent: bool,
     /// Connection errors are not retried.
     pub ends_with_errors: bool,
+    /// A timeout after connecting is retried.
+    pub repeats_timeouts: bool,
     /// `tries` apply only to requests that no backend has processed.
     pub only_unprocessed: bool,
     /// Statuses that are retried: a bit for each of [`STATUSES`].
@@ -51,6 +53,9 @@ impl AttemptFailure<'_> {
     /// Notes the failure for the access log. A graceful handover to a new connection is none.
     #[cold]
     pub fn add_to(self, notes: &AttemptNotes, endpoint: &Endpoint) {
+        if !matches!(self, Self::Error(error) if error.retry == RetrySafety::Safe) {
+            notes.deliveries.update(|count| count.saturating_add(1));
+        }
         match self {
             Self::Status(status) => notes.add_failure(endpoint, status, ""),
             Self::Error(error) if error.is_handover() => {}
@@ -63,6 +68,7 @@ impl AttemptFailure<'_> {
         match self {
             Self::Status(_) => NextEndpoint::Other,
             Self::Error(error) if error.is_stale => NextEndpoint::Same,
+            Self::Error(error) if is_timeout(error) => NextEndpoint::Other,
             Self::Error(error) => match error.reason.phase() {
                 RequestPhase::Connect | RequestPhase::Tls => NextEndpoint::Other,
                 RequestPhase::Send | RequestPhase::Response => NextEndpoint::Any,
@@ -149,6 +155,7 @@ impl<'a> RetryLimits<'a> {
             },
             non_idempotent: self.non_idempotent || has(NextUpstream::NonIdempotent),
             ends_with_errors: !has(NextUpstream::Error) && !has(NextUpstream::Timeout),
+            repeats_timeouts: has(NextUpstream::Timeout),
             statuses: bits.sum(),
             ..self
         }
@@ -210,6 +217,18 @@ impl<'a> RetryLimits<'a> {
             AttemptFailure::Error(_) => next != NextEndpoint::Other || tried.has_untried(cluster),
         };
 
+        let deliveries_left = self.deliveries_left(cluster, tried);
+        if deliveries_left == 0 {
+            return None;
+        }
+
+        // Another attempt at a server that has just dropped the request would waste its last
+        // delivery, which is more likely to succeed after a wait, or at a standby.
+        let saves_delivery = tried.has_later_chance
+            && deliveries_left == 1
+            && matches!(failure, AttemptFailure::Error(error) if error.has_dropped_request())
+            && !tried.has_usable_untried(cluster);
+
         // A timeout of zero means no limit. `covers` checks that repeating is safe: the backend has
         // not processed the request, or its method may be repeated.
         let is_in_time = self.timeout.is_zero() || elapsed < self.timeout;
@@ -217,6 +236,7 @@ impl<'a> RetryLimits<'a> {
             && tried.tries < self.limit(cluster)
             && has_endpoint
             && is_in_time
+            && !saves_delivery
         {
             tried.next = next;
             return Some(Duration::ZERO);
@@ -240,16 +260,35 @@ impl<'a> RetryLimits<'a> {
         Some(rule.backoff.mul_f32(1.0 + fastrand::f32() / 2.0))
     }
 
-    /// Prepares the last attempt's error for `wait-for-backend`. A request that got no response is
-    /// safe to send again if its method is idempotent, unless the route has turned retries off.
+    /// Prepares the last attempt's error for `wait-for-backend` and the standby. An idempotent
+    /// request that got no response may use the deliveries that it has left.
     #[cold]
-    pub fn for_waiting(&self, error: UpstreamError, method: &Method) -> UpstreamError {
-        let has_retries = self.rule.is_some_and(|rule| rule.retries > 0)
-            || (self.tries != 1 && !self.ends_with_errors);
-        if error.retry == RetrySafety::IfIdempotent && method.is_idempotent() && has_retries {
-            return error.retry(RetrySafety::Safe);
+    pub fn conclude(
+        &self,
+        error: UpstreamError,
+        method: &Method,
+        cluster: &Cluster,
+        tried: &AttemptHistory,
+    ) -> UpstreamError {
+        let is_covered = self.rule.is_some_and(|rule| rule.retries > 0)
+            || self.covers(AttemptFailure::Error(&error), method);
+        if error.retry == RetrySafety::IfIdempotent
+            && method.is_idempotent()
+            && is_covered
+            && self.deliveries_left(cluster, tried) > 0
+        {
+            return error.retry(RetrySafety::Allowed);
         }
         error
+    }
+
+    /// Returns how many more times a server may receive the request.
+    fn deliveries_left(&self, cluster: &Cluster, tried: &AttemptHistory) -> usize {
+        let allowed = match self.rule {
+            Some(rule) if rule.retries > 0 => (rule.retries as usize).saturating_add(1),
+            _ => self.limit(cluster),
+        };
+        allowed.saturating_sub(tried.deliveries.into())
     }
 
     /// Returns the maximum number of attempts. With `tries` of 0, even a single endpoint gets a
@@ -267,13 +306,22 @@ impl<'a> RetryLimits<'a> {
         match failure {
             AttemptFailure::Status(_) => may_repeat,
             AttemptFailure::Error(_) if self.ends_with_errors => false,
+            AttemptFailure::Error(error) if is_timeout(error) && !self.repeats_timeouts => false,
             AttemptFailure::Error(error) => match error.retry {
-                RetrySafety::Safe => true,
+                RetrySafety::Safe | RetrySafety::Allowed => true,
                 RetrySafety::IfIdempotent => may_repeat,
                 RetrySafety::Never => false,
             },
         }
     }
+}
+
+/// Whether the server has accepted the connection, and then stalled.
+fn is_timeout(error: &UpstreamError) -> bool {
+    matches!(
+        error.reason,
+        FailureReason::SendTimeout | FailureReason::ReadTimeout
+    )
 }
 
 /// Whether an HTTPRoute rule retries the failure. A listed status is retried for all methods. An

@@ -10,6 +10,7 @@ mod retries;
 mod secured;
 
 use std::cell::{Cell, RefCell};
+use std::mem;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -31,6 +32,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::spawn_local;
+
+use portcullis_base::message::Request;
 
 use super::*;
 use crate::client::body::RequestBody;
@@ -172,13 +175,16 @@ impl Upstream {
             stats: None,
             notes: None,
         };
+        let (parts, body) = request.parts_and_body();
+        let body = Replay::new(mem::take(body));
         self.forward(
             backend,
             &retries,
             &|_| Ok(MeshTransport::default()),
             &ClientFields::default(),
             None,
-            &mut request,
+            parts,
+            &body,
             None,
         )
         .await

@@ -165,6 +165,10 @@ impl ExchangeTimer {
                 Some((since, time)) => time.saturating_sub(self.deadline.now().since(since)),
                 // The time has passed, but data may have been moving through a queue.
                 None => match awaited.time_left(limit) {
+                    Duration::ZERO if response_wait.is_some() => {
+                        let error = UpstreamError::new(reason).retry(RetrySafety::IfIdempotent);
+                        return Poll::Ready(error);
+                    }
                     Duration::ZERO => return Poll::Ready(reason.into()),
                     left => left,
                 },

@@ -7,15 +7,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use portcullis_net::deadlines::Tick;
 use portcullis_snapshot::backends::clusters::Cluster;
 use portcullis_snapshot::backends::clusters::resolution::LiveCluster;
 use portcullis_snapshot::backends::endpoint_health::Moment;
 use portcullis_snapshot::routing::hosts::RoutePolicy;
 use tokio::time::sleep;
 
-use super::error::UpstreamError;
+use super::error::{RetrySafety, UpstreamError};
+use super::pool::PoolProtocol;
 use super::replay::Replay;
+use super::retries::RetryLimits;
 use super::{Admit, Upstream};
 use crate::exchange::attempts::AttemptNotes;
 use crate::exchange::body_error::RequestBodyError;
@@ -38,31 +39,23 @@ impl Upstream {
         policy: &RoutePolicy,
         notes: Option<&AttemptNotes>,
         admit: &Admit<'_>,
-        started: Tick,
         body: &Replay<B>,
     ) -> Result<LiveCluster<'a>, UpstreamError> {
         let error = match self.live(configured, policy.connect_timeout, admit).await {
             Ok(live) => return Ok(live),
             Err(error) => error,
         };
-        Box::pin(self.wait(configured, policy, notes, admit, started, body, error)).await
+        Box::pin(self.wait(configured, policy, notes, admit, body, error)).await
     }
 
     /// Waits until a request that has failed with `error` may try again, and returns the endpoints
     /// for that attempt. Returns the error if the request may not wait or has run out of time.
-    ///
-    /// `started` is the start of its first attempt.
-    #[expect(
-        clippy::too_many_arguments,
-        reason = "a struct would be stored in the future of every request"
-    )]
     pub(super) async fn wait<'a, B: UploadBody>(
         &self,
         configured: &'a Cluster,
         policy: &RoutePolicy,
         notes: Option<&AttemptNotes>,
         admit: &Admit<'_>,
-        started: Tick,
         body: &Replay<B>,
         mut error: UpstreamError,
     ) -> Result<LiveCluster<'a>, UpstreamError> {
@@ -73,7 +66,13 @@ impl Upstream {
             && error.may_be_restart()
             && body.is_possible()
         {
-            let elapsed = self.deadlines.now().since(started);
+            // The standby is the better use for the last delivery of a request that was dropped.
+            let is_delivered = error.retry == RetrySafety::Allowed;
+            if is_delivered && notes.has_standby {
+                break;
+            }
+
+            let elapsed = notes.elapsed();
             let remaining =
                 policy
                     .backend_wait
@@ -82,12 +81,17 @@ impl Upstream {
                 break;
             }
 
-            // A request that times out in the queue is still sent if the backend has recovered.
+            let turn = async {
+                if is_delivered {
+                    self.hold_back(configured, policy, admit, notes).await;
+                }
+                self.take_turn(configured, &error, elapsed).await;
+            };
+
+            // A request that runs out of time is still sent if the port is open.
             notes.set_wait(error.name());
             let may_try = tokio::select! {
-                turn = self.deadlines.timeout(remaining, self.take_turn(configured, &error, elapsed)) => {
-                    turn.is_ok() || self.seems_up(configured)
-                }
+                turn = self.deadlines.timeout(remaining, turn) => turn.is_ok() || self.seems_up(configured),
                 () = client_disconnects(body) => false,
             };
 
@@ -118,12 +122,43 @@ impl Upstream {
         Err(error)
     }
 
+    /// Keeps a request that was dropped from using up its deliveries while nothing has changed: the
+    /// port stays open, no other request gets a response, and the endpoints are the same.
+    async fn hold_back(
+        &self,
+        configured: &Cluster,
+        policy: &RoutePolicy,
+        admit: &Admit<'_>,
+        notes: &AttemptNotes,
+    ) {
+        let newest = || (self.find_cluster)(&configured.key);
+        let before = newest();
+        let cluster = before.as_deref().unwrap_or(configured);
+
+        // If this finds the port closed, attempts are free until it opens again.
+        let once = RetryLimits {
+            tries: 1,
+            ..RetryLimits::default()
+        };
+        let timeout = policy.connect_timeout;
+        _ = self
+            .open_stream(cluster, PoolProtocol::Http1, None, timeout, once, admit)
+            .await;
+
+        while self.seems_up(configured)
+            && !configured.outage.is_over()
+            && newest().is_none_or(|newest| newest.endpoints == cluster.endpoints)
+        {
+            sleep(pause_after(notes.elapsed())).await;
+        }
+    }
+
     /// Waits for the request's turn in the backend's queue. Sleeping with the lock held paces the
     /// requests behind it.
     async fn take_turn(&self, configured: &Cluster, error: &UpstreamError, elapsed: Duration) {
-        // A working backend may drop only this request, so its attempts get rarer.
-        if error.is_connection_lost() {
-            sleep((elapsed / 4).clamp(PROBE_INTERVAL, MAX_PAUSE)).await;
+        // A working backend may close only this request's handshakes, so they get rarer.
+        if error.is_connection_lost() && error.retry == RetrySafety::Safe {
+            sleep(pause_after(elapsed)).await;
         }
 
         let mut released = configured.outage.queue.lock().await;
@@ -150,6 +185,10 @@ impl Upstream {
             .filter_map(|at| live.health(at))
             .any(|health| health.connects.fault().is_none())
     }
+}
+
+fn pause_after(elapsed: Duration) -> Duration {
+    (elapsed / 4).clamp(PROBE_INTERVAL, MAX_PAUSE)
 }
 
 /// Completes when the client disconnects during its upload. The HTTP servers drop a request whose

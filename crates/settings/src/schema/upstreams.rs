@@ -33,8 +33,8 @@ super::generate::topic! {
     /// `topology.kubernetes.io/zone` label on its pod or Node.
     zone: Option<String> = None,
         Dynamic, None, "eu-west-1a";
-    /// When to retry a request on another endpoint, as in nginx: `error`, `timeout` (while
-    /// connecting), `http_500`, `http_502`, `http_503`, `http_504`, `http_403`, `http_404`,
+    /// When to retry a request on another endpoint, as in nginx: `error`, `timeout`,
+    /// `http_500`, `http_502`, `http_503`, `http_504`, `http_403`, `http_404`,
     /// `http_429`, `non_idempotent` or `off`. A request isn't retried once more than 64 KiB of its
     /// body has been read, unless the body is buffered. [HTTP/2 allows
     /// more](rules/backends.md#retries).

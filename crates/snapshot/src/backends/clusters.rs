@@ -368,6 +368,32 @@ impl Cluster {
         }
     }
 
+    /// Marks the servers that fail the same health check in `earlier`, a backend that this one
+    /// replaces.
+    pub fn inherit_failed_checks(&self, earlier: &Self) {
+        let path = |cluster: &Self| Some(cluster.check.as_ref()?.path.clone());
+        if self.key.service.namespace != earlier.key.service.namespace
+            || path(self) != path(earlier)
+        {
+            return;
+        }
+
+        let earlier = earlier.live();
+        for (failed, known) in earlier.endpoints.iter().zip(&earlier.health) {
+            let Some(failure) = known.failure().filter(|it| it.kind == FailureKind::Check) else {
+                continue;
+            };
+            for address in failed.addresses() {
+                if let Some(at) = self.position(&Endpoint::Address(address)) {
+                    self.health[at].check_failed(failure.since);
+                    self.health[at]
+                        .failed_check
+                        .store(known.failed_check.load_full());
+                }
+            }
+        }
+    }
+
     /// Returns the endpoint IDs, in endpoint order. They are the same in all versions and replicas
     /// of the gateway.
     pub fn ids(&self) -> &[u64] {

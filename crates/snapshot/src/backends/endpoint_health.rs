@@ -7,9 +7,10 @@
 //! none is skipped.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU16, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
+use arc_swap::ArcSwapOption;
 use http::StatusCode;
 use http::uri::PathAndQuery;
 use portcullis_base::backoff::Backoff;
@@ -38,8 +39,8 @@ pub struct EndpointHealth {
     since: AtomicI64,
     /// When a connection or request last failed, in the same unit.
     last_failed: AtomicI64,
-    /// The status with which the last health check failed, or 0.
-    check_status: AtomicU16,
+    /// The last health check that has failed.
+    pub failed_check: ArcSwapOption<FailedCheck>,
     pub ejection: Ejection,
     pub start: SlowStart,
     pub abandoned_requests: AbandonedRequests,
@@ -49,6 +50,8 @@ pub struct EndpointHealth {
     /// The last request with `Expect` had to send its body without `100 Continue`, and none arrived
     /// later.
     pub ignores_expect: AtomicBool,
+    /// A new connection has closed without a response, and none has stayed open since.
+    pub drops_connections: AtomicBool,
 }
 
 /// Active health checks of a backend.
@@ -56,9 +59,16 @@ pub struct EndpointHealth {
 pub struct HealthCheck {
     pub path: PathAndQuery,
     pub interval: Duration,
+    /// The Service's port expects TLS. This counts only if no route decides it.
     pub tls: bool,
-    /// The name for `Host` and SNI, instead of the endpoint's own.
-    pub host: Option<String>,
+}
+
+/// What a health check that has failed was sent with, and its response.
+#[derive(Debug)]
+pub struct FailedCheck {
+    pub host: String,
+    pub tls: bool,
+    pub status: Option<StatusCode>,
 }
 
 /// Why and since when an endpoint is unhealthy.
@@ -267,16 +277,6 @@ impl EndpointHealth {
         let mut state = HealthState::unpack(bits);
         state.retry_at = state.retry_at.max(now.after(FIRST_PAUSE));
         self.replace(bits, state.pack());
-    }
-
-    pub fn set_check_status(&self, status: Option<StatusCode>) {
-        let code = status.map_or(0, u16::from);
-        self.check_status.store(code, Ordering::Relaxed);
-    }
-
-    /// Returns the status with which the last health check failed, if it got a response.
-    pub fn check_status(&self) -> Option<StatusCode> {
-        StatusCode::from_u16(self.check_status.load(Ordering::Relaxed)).ok()
     }
 
     /// Records a failed health check. Returns whether the endpoint was healthy.

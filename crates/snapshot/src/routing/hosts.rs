@@ -494,28 +494,38 @@ impl Route {
             return true;
         }
 
-        // Connections fail, for which the route may have an answer already: it waits for a restart,
-        // or the default backend is to render the error.
-        let policy = &self.policy;
-        let wait = policy
-            .backend_wait
-            .remaining(Duration::ZERO, &own.outage, Moment::now());
-        wait.is_zero() && policy.error_pages.is_none() && !policy.is_nginx
+        // Connections fail, and the route may wait for a restart first.
+        let wait = self.policy.backend_wait;
+        self.fails_over()
+            && wait
+                .remaining(Duration::ZERO, &own.outage, Moment::now())
+                .is_zero()
+    }
+
+    /// Whether failed attempts send a request to the `default-backend`. They do not if it is there
+    /// to render errors.
+    pub fn fails_over(&self) -> bool {
+        self.policy.error_pages.is_none() && !self.policy.is_nginx
     }
 
     /// Returns all backends that can receive the route's requests, except the fallback.
     pub fn backends(&self) -> Vec<&ClusterKey> {
-        let mut backends = match &self.action {
-            RouteAction::Forward(backend) => vec![&**backend],
-            RouteAction::Split(split) => {
-                split.routes().flat_map(|route| route.backends()).collect()
-            }
+        let legs = self.legs().into_iter();
+        legs.map(|(_, backend)| &**backend).collect()
+    }
+
+    /// Returns those backends, each with the route that forwards to it: this one, a weighted
+    /// backend's or a canary's.
+    pub fn legs(&self) -> Vec<(&Self, &Arc<ClusterKey>)> {
+        let mut legs = match &self.action {
+            RouteAction::Forward(backend) => vec![(self, backend)],
+            RouteAction::Split(split) => split.routes().flat_map(|route| route.legs()).collect(),
             _ => Vec::new(),
         };
         if let Some(canary) = &self.canary {
-            backends.extend(canary.route.backends());
+            legs.extend(canary.route.legs());
         }
-        backends
+        legs
     }
 
     /// Returns `route` and the routes that follow it for the same path.

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::HeaderName;
-use portcullis_base::names::object::ObjectName;
+use http::header::HOST;
+use http::{HeaderName, HeaderValue};
+use portcullis_base::fields::Fields;
+use portcullis_base::names::object::{ObjectName, ServicePortRef};
 use portcullis_settings::Settings;
 use portcullis_settings::choices::LoadBalance;
 use portcullis_snippets::Snippet;
@@ -22,6 +24,7 @@ use crate::access::client_addresses::SourceRanges;
 use crate::access::limits::{DownloadRate, Limits};
 use crate::backends::affinity::{Affinity, Hashing};
 use crate::backends::backend_tls::BackendTls;
+use crate::backends::clusters::ClusterKey;
 use crate::backends::outage::BackendWait;
 use crate::backends::retries::RetryRules;
 use crate::tls::client_auth::ClientRules;
@@ -108,6 +111,8 @@ options! {
         send_timeout: Duration = settings.proxy_send_timeout,
         /// Applies without affinity and hashing.
         balance: LoadBalance = settings.load_balance,
+        /// Replaces `Host` in requests to the `default-backend`.
+        standby_host: Option<HeaderValue> = None,
         /// Requests are in the access log.
         is_logged: bool = true,
     }
@@ -139,6 +144,8 @@ options! {
         has_foreign_backend: bool = false,
         /// TLS options for other backends. `None` accepts any certificate and presents none.
         backend_tls: Option<Arc<BackendTls>> = None,
+        /// Replaces `backend_tls` for the `default-backend`.
+        standby_tls: Option<Arc<BackendTls>> = None,
         /// Header fields that the route sets or removes.
         headers: Option<Arc<HeaderRules>> = None,
         /// Snippet directives other than header rules.
@@ -180,6 +187,21 @@ impl RoutePolicy {
     #[inline]
     pub fn identifies(&self) -> bool {
         !self.authentication.is_empty() || self.auth_filters.is_some()
+    }
+
+    /// Returns the TLS options for one of the route's backends.
+    pub fn tls_to(&self, backend: &ClusterKey) -> Option<&BackendTls> {
+        // Only `default-backend` names a Service without a port.
+        let is_standby = backend.port == ServicePortRef::First;
+        let own = self.standby_tls.as_deref().filter(|_| is_standby);
+        own.or(self.backend_tls.as_deref())
+    }
+
+    /// Sets the `Host` of a request that goes to the `default-backend`.
+    pub fn address_standby(&self, request: &mut Fields) {
+        if let Some(host) = &self.standby_host {
+            request.insert(HOST, host.clone());
+        }
     }
 
     pub fn guards_of_location(&self, path: &LocationPath) -> Option<&LocationGuards> {

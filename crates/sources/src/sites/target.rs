@@ -18,7 +18,7 @@ const MAX_INTERMEDIATES: &str = "4";
 /// A server behind a site.
 pub struct SiteTarget {
     pub https: bool,
-    host: HostName,
+    pub(super) host: HostName,
     /// The host ends with a dot, so no search domain applies to it.
     is_absolute: bool,
     pub port: u16,
@@ -167,14 +167,8 @@ impl SiteTarget {
             return annotations;
         }
 
-        // A local target is exempt, because development servers have self-signed certificates and
-        // the traffic stays on the machine. Pins turn verification on too, so that a release that
-        // does not know pins does not accept any certificate for a saved file.
-        let is_verified = !self.is_local() || tls.ca.is_some() || tls.fingerprints.is_some();
-
-        // A remote server expects its own name in `Host`, whereas a local one builds its links from
-        // the site's.
-        let preserves_host = self.is_local() || tls.preserve_host;
+        let is_verified = self.is_verified(tls);
+        let preserves_host = self.preserves_host(tls);
 
         annotations.push(("backend-protocol", "HTTPS".into()));
         if !preserves_host {
@@ -203,8 +197,20 @@ impl SiteTarget {
         annotations
     }
 
+    /// A local target is exempt from verification, because development servers have self-signed
+    /// certificates and the traffic stays on the machine.
+    pub(super) fn is_verified(&self, tls: &TargetTls) -> bool {
+        !self.is_local() || tls.ca.is_some() || tls.fingerprints.is_some()
+    }
+
+    /// A remote server expects its own name in `Host`, whereas a local one builds its links from
+    /// the site's.
+    pub(super) fn preserves_host(&self, tls: &TargetTls) -> bool {
+        self.is_local() || tls.preserve_host
+    }
+
     /// Returns the `Host` header that a client would send if it connected to the target directly.
-    fn https_authority(&self) -> String {
+    pub(super) fn https_authority(&self) -> String {
         match self.port {
             443 => self.host.to_string(),
             port => format!("{}:{port}", self.host),

@@ -112,6 +112,10 @@ pub const ROWS: &[Annotation] = annotations! {
     /// addresses in brackets.
     "proxy-ssl-name": NAME => |stated, name| stated.route.backend.tls().name = Some(name),
         Ignored, "the request's host, as sent to the backend", "backend.example.com", VerifiesBackend;
+    /// Replaces `proxy-ssl-name` for a [standby](rules/backends.md#standby), and turns on the
+    /// verification of its certificate.
+    "default-backend-ssl-name": NAME => |stated, name| stated.route.backend.tls().standby_name = Some(name),
+        Ignored, "the options of the route's own backend", "standby.example.com";
     /// Sends the name from `proxy-ssl-name` as SNI.
     "proxy-ssl-server-name": ON_OFF => |stated, on| stated.route.backend.tls().hides_name = !on,
         Ignored, "`on`", "off";

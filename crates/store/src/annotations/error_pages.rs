@@ -1,6 +1,7 @@
 //! Default backend and custom error pages.
 
-use http::StatusCode;
+use http::{HeaderValue, StatusCode};
+use portcullis_base::names::canonical_host;
 use portcullis_base::names::object::{ObjectName, is_subdomain, site_key};
 
 use super::readers::{SWITCH, list_of};
@@ -14,6 +15,14 @@ const SERVICE: ValueReader<ObjectName> = ValueReader {
         (is_subdomain(value.text) || is_standby_of_site)
             .then(name)
             .ok_or(InvalidValue::Value)
+    },
+};
+
+const HOST: ValueReader<HeaderValue> = ValueReader {
+    expects: "a host name, optionally with a port",
+    read: |value| {
+        canonical_host(value.text).map_err(|_| InvalidValue::Value)?;
+        value.text.parse().map_err(|_| InvalidValue::Value)
     },
 };
 
@@ -35,6 +44,9 @@ pub const ROWS: &[Annotation] = annotations! {
     /// gateway uses its first port. It also serves the pages for `custom-http-errors`.
     "default-backend": SERVICE => |stated, service| stated.route.backend.fallback = Some(service),
         Ignored, "requests get 503, and errors go to the `default-backend-service` setting", "sorry";
+    /// Replaces the Host header sent to a [standby](rules/backends.md#standby).
+    "default-backend-vhost": HOST => |stated, host| stated.route.policy.standby_host = Some(Some(host)),
+        Ignored, "the Host header for the route's own backend", "standby.example.com";
     /// Replaces responses that have these status codes with a response from `default-backend`. The
     /// default backend receives a request for `/` with no body and these headers: `X-Code` (the
     /// status), `X-Format` (the client's `Accept`), `X-Original-URI`, `X-Namespace`,

@@ -23,8 +23,7 @@ pub(super) const ROWS: [ServiceAnnotation; 2] = [
               of the Service's endpoints. A check succeeds with a 2xx or 3xx response within 5 \
               seconds. After three consecutive failures, the endpoint gets no requests until a \
               check succeeds. If all endpoints fail, `default-backend` takes over, or else all \
-              are used. Checks use HTTPS if the Service port has `appProtocol: https` or a \
-              BackendTLSPolicy, or the route has `backend-protocol: HTTPS`. gRPC \
+              are used. Checks have the route's `Host` header, protocol and TLS options. gRPC \
               backends aren't checked. In a cluster, this is for ExternalName Services and \
               Services without a selector. For a Service with a selector, pod readiness applies \
               instead, and the annotation is reported as `UnsupportedAnnotation`. See [the \

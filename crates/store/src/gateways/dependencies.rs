@@ -184,6 +184,10 @@ impl Dependent for GatewayRoute {
             all.extend(backends(Kind::EndpointSlice));
         }
 
+        // The standby's Service can have a BackendTLSPolicy.
+        let standby = self.effects().backend.fallback.clone();
+        all.extend(standby.map(|name| (Kind::Service, name)));
+
         all.extend(annotation_references(self.annotated.as_ref()));
         all.extend(
             self.parents

@@ -256,6 +256,8 @@ pub struct StatedTls {
     /// Maximum number of intermediate certificates.
     pub depth: Option<usize>,
     pub name: Option<Box<str>>,
+    /// The name that the `default-backend` is verified for.
+    pub standby_name: Option<Box<str>>,
     /// Do not send SNI.
     pub hides_name: bool,
     /// If empty, all versions are allowed.
@@ -265,6 +267,15 @@ pub struct StatedTls {
 }
 
 impl StatedTls {
+    /// Returns the options for the `default-backend`, if they differ.
+    pub fn for_standby(&self) -> Option<Self> {
+        Some(Self {
+            name: Some(self.standby_name.clone()?),
+            verify: Some(true),
+            ..self.clone()
+        })
+    }
+
     /// Merges these host-level options with a route's `own` options. As in ingress-nginx, a route
     /// that names a Secret inherits nothing.
     #[must_use]
@@ -280,6 +291,7 @@ impl StatedTls {
                 pins: own.pins,
                 depth: own.depth.or(self.depth),
                 name: own.name.or_else(|| self.name.clone()),
+                standby_name: own.standby_name,
                 hides_name: own.hides_name || self.hides_name,
                 versions: if own.versions.is_empty() {
                     self.versions.clone()

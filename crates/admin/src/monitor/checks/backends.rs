@@ -161,6 +161,7 @@ impl HostChecks<'_> {
             message,
             repair,
             since: self.now,
+            port: None,
         }
     }
 
@@ -239,12 +240,15 @@ impl HostChecks<'_> {
         let known = cluster.health(cluster.position(endpoint)?)?;
         let (evidence, repair) = match (failure.kind, &cluster.check) {
             (FailureKind::Check, Some(check)) => {
-                let (path, status) = (check.path.path(), known.check_status());
-                let evidence = match status {
+                let (path, failed) = (check.path.path(), known.failed_check.load_full());
+                let evidence = match failed.as_ref().and_then(|failed| failed.status) {
                     Some(status) => format!(" It responds to {path} with {}.", status.as_u16()),
                     None => format!(" It does not respond to {path}; the log has the error."),
                 };
-                (evidence, Repairs::health_check(endpoint, check, status))
+                (
+                    evidence,
+                    Repairs::health_check(endpoint, check, failed.as_deref()),
+                )
             }
             (FailureKind::Ejected, _) => (
                 last_failure(cluster, endpoint),
@@ -266,6 +270,7 @@ impl HostChecks<'_> {
             ),
             repair,
             since: failure.since,
+            port: Some(cluster.key.port.clone()),
         })
     }
 
@@ -294,12 +299,13 @@ impl HostChecks<'_> {
             message: format!(
                 "Endpoint {endpoint} of {} does not respond before its clients \
                  give up. It can be ejected only if proxy-read-timeout is shorter than their \
-                 timeout.{}",
+                 timeout. Only another request can show that it works again.{}",
                 self.repairs.name_of(service),
                 last_failure(cluster, endpoint)
             ),
             repair: self.repairs.ejected(service, endpoint),
             since: self.now,
+            port: Some(cluster.key.port.clone()),
         })
     }
 }

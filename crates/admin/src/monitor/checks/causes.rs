@@ -84,6 +84,7 @@ impl HostChecks<'_> {
             )),
             repair: Repairs::api_server(),
             since: source.since.0,
+            port: None,
             ..*symptom
         })
     }
@@ -111,6 +112,7 @@ impl HostChecks<'_> {
             message: format!("Objects from {path} may be missing or outdated. {why}"),
             repair: Repairs::unreadable(&path),
             since: self.now,
+            port: None,
             ..*symptom
         })
     }

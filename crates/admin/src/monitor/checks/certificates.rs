@@ -364,6 +364,7 @@ impl HostChecks<'_> {
             ),
             repair: self.repairs.certificate(secret),
             since,
+            port: None,
         })
     }
 
@@ -460,6 +461,7 @@ impl HostChecks<'_> {
             message: sentence(&found.message()),
             repair: self.repairs.certificate(secret),
             since: self.now,
+            port: None,
         }
     }
 
@@ -549,6 +551,7 @@ impl HostChecks<'_> {
             message: "No certificate covers the host.".into(),
             repair: self.repairs.no_certificate(host),
             since: self.now,
+            port: None,
         };
 
         // A listener with its own certificates presents the wrong one, so its Secret is at fault.

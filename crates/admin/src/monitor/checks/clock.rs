@@ -25,6 +25,7 @@ impl HostChecks<'_> {
                         code: "timedatectl status".into(),
                     },
                     since: self.now,
+                    port: None,
                 };
             }
         }

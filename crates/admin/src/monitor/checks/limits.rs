@@ -33,6 +33,7 @@ impl HostChecks<'_> {
             message,
             repair: self.repairs.in_settings(text, "rate-limit-server"),
             since,
+            port: None,
         })
     }
 }

@@ -83,6 +83,7 @@ impl HostChecks<'_> {
             ),
             repair: self.repairs.name(host.for_lookup()),
             since: outage.since,
+            port: None,
         })
     }
 
@@ -107,6 +108,7 @@ impl HostChecks<'_> {
                 .failing()
                 .next()
                 .map_or(self.now, |(_, failure)| failure.since),
+            port: None,
         })
     }
 }

@@ -103,6 +103,7 @@ impl HostChecks<'_> {
             repair,
             object: policy.or_else(|| Some(ObjectRef::new(Kind::Service, service))),
             since: self.now,
+            port: None,
         })
     }
 }

@@ -67,6 +67,7 @@ impl HostChecks<'_> {
             repair: self.repairs.provider(&served.owner(), prefix, error.cause),
             object: Some(served.owner()),
             since,
+            port: None,
         })
     }
 }

@@ -87,6 +87,7 @@ impl HostChecks<'_> {
                 .edit(&object, "Add that listener to parentRefs"),
             object: Some(object),
             since: self.now,
+            port: None,
         }
     }
 
@@ -103,6 +104,7 @@ impl HostChecks<'_> {
                 repair: self.repairs.edit(&object, action),
                 object: Some(object),
                 since: self.now,
+                port: None,
             }
         };
 

@@ -142,6 +142,7 @@ impl HostChecks<'_> {
             ),
             repair: self.repairs.dropping(service, endpoint),
             since: self.now,
+            port: None,
         })
     }
 

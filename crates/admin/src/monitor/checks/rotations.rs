@@ -93,6 +93,7 @@ impl HostChecks<'_> {
                 .repairs
                 .rejected(host, secret, &certificate.pair, history, self.now),
             since: self.now,
+            port: None,
         })
     }
 }

@@ -162,6 +162,7 @@ impl HostChecks<'_> {
                 .repairs
                 .responses(&host.pattern, route.backend().map(|key| &key.service)),
             since: history.end.min(self.now) - series.age_of_failures(DEGRADED_PERCENT),
+            port: None,
         };
         if cause.map(HostErrorCause::name) == Some(Refusal::MemoryLimit.name()) {
             // The backend has not seen these requests.
@@ -223,6 +224,7 @@ impl HostChecks<'_> {
             ),
             repair: self.repairs.responses(&host.pattern, Some(service)),
             since: history.end.min(self.now) - series.age_of_failures(ABANDONED_PERCENT),
+            port: None,
         })
     }
 
@@ -253,6 +255,7 @@ impl HostChecks<'_> {
             message: format!("Responses take {seconds} instead of {before:.0} ms."),
             repair: self.repairs.responses(&host.pattern, service),
             since: self.now,
+            port: None,
         })
     }
 
@@ -339,6 +342,7 @@ impl HostChecks<'_> {
             message,
             repair,
             since: self.now,
+            port: None,
         })
     }
 }

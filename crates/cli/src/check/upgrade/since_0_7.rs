@@ -5,6 +5,7 @@ use portcullis_base::names::HostPattern;
 use portcullis_settings::Settings;
 use portcullis_settings::flags::NGINX_CONTROLLER;
 use portcullis_settings::gateway_addresses::GatewayAddresses;
+use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::hosts::{HostConfig, Route};
 use portcullis_store::objects::foreign_policy::{PolicyPurpose, TargetSelection};
 use portcullis_store::objects::gateway::load_balancer::{SERVICE_TYPE, SOURCE_RANGES, is_internal};
@@ -55,6 +56,25 @@ pub(super) fn of_identity_headers(route: &Route, set: &RouteSet) -> Option<&'sta
     stricter::reserves_filled_headers(&set.effects, &route.policy).then_some(
         "clients can no longer send the headers that a snippet fills from a variable, such as one \
          of auth_request_set, to any path of the host. If a path needs one, use another name there",
+    )
+}
+
+/// Version 0.7 reached a standby with the name of the route's own backend, and sent health checks
+/// without the route's `Host` and TLS options.
+pub(super) fn of_standby(snapshot: &Snapshot, route: &Route) -> Option<&'static str> {
+    route.fallback.as_ref()?;
+    if route.policy.standby_tls.is_some() {
+        return Some(
+            "the standby is now verified for its own name. If its certificate has another one, \
+             name that in target-name, or in the standby's BackendTLSPolicy",
+        );
+    }
+
+    let backends = route.backends().into_iter();
+    let mut clusters = backends.filter_map(|key| snapshot.clusters.get(key));
+    clusters.any(|cluster| cluster.check.is_some()).then_some(
+        "health checks now have the route's Host header and TLS options. Check that the server \
+         answers health-check-path for that host, or else the standby takes over",
     )
 }
 

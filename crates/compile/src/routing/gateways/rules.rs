@@ -507,6 +507,23 @@ impl<'a> RouteBuilder<'a> {
             return route;
         };
 
+        // The standby is verified by its own BackendTLSPolicy, if it has one.
+        if let Some(standby) = &route.fallback
+            && let Some(service) = self.store.service(&standby.service)
+            && let port = service.ports.first().and_then(|port| port.name.as_deref())
+            && let Some(tls) = self.tls.for_port(
+                self.store,
+                &standby.service,
+                port,
+                target.client_certificate,
+            )
+        {
+            match tls {
+                Ok(tls) => Arc::make_mut(&mut route.policy).standby_tls = Some(tls),
+                Err(_) => route.fallback = None,
+            }
+        }
+
         // A filter's hostname takes precedence over an annotation's.
         if let Some(host) = &candidate.route.effects().rewriting.host {
             let host = host.fill(&ServiceBackend {

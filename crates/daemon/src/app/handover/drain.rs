@@ -7,6 +7,7 @@ use tokio::time::{Instant, interval};
 
 use super::lingering::{LONG_REQUEST, LingerStep, Lingering};
 use crate::app::Control;
+use crate::supervisor::link::Messages;
 use crate::supervisor::messages::FromGeneration;
 
 /// How often a draining generation reports its number of open connections to the supervisor.
@@ -51,7 +52,7 @@ impl Control {
 
     /// Drains the connections, while their requests still get new endpoints and lose removed
     /// credentials. The supervisor enforces the timeout.
-    pub(crate) async fn drain(&mut self, closing: Closing) {
+    pub(crate) async fn drain(&mut self, closing: Closing, supervisor: &Messages) {
         tracing::info!(
             generation = self.handover.generation,
             "draining connections"
@@ -76,9 +77,18 @@ impl Control {
 
         let mut stopped = std::pin::pin!(self.stop_all(closing));
         let mut reports = interval(DRAIN_REPORT);
+        let mut is_orphan = false;
         loop {
             tokio::select! {
                 () = &mut stopped => break,
+                // Without a supervisor, the gateway counts as stopped, and its next start needs the
+                // admin port.
+                message = supervisor.next(), if !is_orphan => {
+                    is_orphan = message.is_none();
+                    if is_orphan {
+                        self.reporting.admin.stop();
+                    }
+                }
                 _ = reports.tick() => self.report_connections(),
                 Some(batch) = self.inputs.batches.recv() => self.publish_while_draining(batch),
                 Some(review) = self.ports.webhook.next() => {

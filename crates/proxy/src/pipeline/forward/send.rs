@@ -18,16 +18,22 @@ use crate::upstream::SelectedBackend;
 use crate::upstream::admission::{admit, take_slot};
 use crate::upstream::body::ResponseBody;
 use crate::upstream::error::{FailureReason, UpstreamError};
+use crate::upstream::replay::Replay;
 use crate::upstream::retries::RetryLimits;
 
 /// Sends the request and waits for the response head. The guard must be kept until the exchange
 /// ends, because it detects policy changes.
+#[expect(
+    clippy::too_many_arguments,
+    reason = "a struct would be stored twice in the future"
+)]
 pub async fn send(
     connection: &ClientConnection,
     guard: &ExchangeGuard,
     backend: SelectedBackend<'_>,
     client_fields: &ClientFields,
     request: &mut Request<RequestBody>,
+    body: &Replay<RequestBody>,
     retries: &RetryLimits<'_>,
     interim: Option<&Interim>,
 ) -> Result<Response<ResponseBody<RequestBody>>, UpstreamError> {
@@ -90,7 +96,8 @@ pub async fn send(
         &admit,
         client_fields,
         bound,
-        request,
+        request.parts_and_body().0,
+        body,
         interim
     ));
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use http::header::SET_COOKIE;
-use http::{HeaderName, HeaderValue, StatusCode};
+use http::{HeaderName, HeaderValue};
 use portcullis_base::fields::{FieldValue, Fields};
 use portcullis_settings::choices::LoadBalance;
 use portcullis_snapshot::backends::affinity::SessionHeader;
@@ -18,7 +18,7 @@ use portcullis_telemetry::reasons::Reason;
 use super::affinity::AffinitySession;
 use super::balancing::LoadPreference;
 use super::canary;
-use super::rewrite::Rewritten;
+use super::rewrite::{self, Rewritten};
 use crate::exchange::handles::{Handle, Handles};
 use crate::exchange::record::RequestRecord;
 use crate::pipeline::access::may_seek_approval;
@@ -34,6 +34,8 @@ use crate::upstream::choice::Preference;
 pub struct RequestDestination {
     pub route: Handle<Route>,
     pub cluster: Handle<Cluster>,
+    /// Takes the request if `cluster` fails before it responds.
+    pub standby: Option<Arc<Cluster>>,
     /// Set if the route has session affinity.
     pub session: Option<Box<AffinitySession>>,
     /// Set if `upstream-hash-by` selects the endpoint.
@@ -81,6 +83,22 @@ impl RequestDestination {
             stats: Some(self.route.request_stats()),
             notes: None,
         }
+    }
+
+    /// See [`rewrite::plan`].
+    #[inline]
+    pub fn plan_rewrite(
+        &mut self,
+        request: &ClientRequest<'_>,
+        scripted: &mut Option<Box<SnippetState>>,
+    ) -> Result<Option<Box<Rewritten>>, Box<Refusal>> {
+        rewrite::plan(
+            request,
+            &self.route,
+            &self.cluster,
+            &mut self.standby,
+            scripted,
+        )
     }
 
     /// Whether the default backend stands in for a Service without healthy endpoints.
@@ -272,6 +290,7 @@ pub fn choose(
         .as_ref()
         .is_some_and(|canary| canary.rules.sticky);
 
+    let mut standby = None;
     let (route, cluster) = match service {
         Some(service) => (main, Handle::new(service)),
         None => request.with_clusters(|clusters| {
@@ -279,7 +298,7 @@ pub fn choose(
             if let RouteAction::Respond(response) = &route.action {
                 return Err(fixed_response(request, response));
             }
-            let cluster = find_cluster(clusters, &route, visitor.sender, record)?;
+            let cluster = find_cluster(clusters, &route, visitor.sender, record, &mut standby)?;
             Ok::<_, Box<Refusal>>((route, worker.clusters.of(cluster)))
         })?,
     };
@@ -287,6 +306,7 @@ pub fn choose(
     let mut destination = RequestDestination {
         route,
         cluster,
+        standby,
         session: None,
         hash: None,
         by_load: None,
@@ -345,12 +365,13 @@ fn split_traffic(
 }
 
 /// Returns the cluster of `route`, or the default backend if that cluster has no healthy
-/// endpoints.
+/// endpoints. Sets `standby` if the default backend may still take the request later.
 fn find_cluster<'s>(
     clusters: RouteClusters<'s>,
     route: &Route,
     sender: Sender,
     record: &mut RequestRecord,
+    standby: &mut Option<Arc<Cluster>>,
 ) -> Result<&'s Arc<Cluster>, Box<Refusal>> {
     let own = match &route.action {
         RouteAction::Forward(key) => clusters.get(key),
@@ -374,15 +395,12 @@ fn find_cluster<'s>(
         && sender.accepts_local_response()
         && let Some(fallback) = clusters.get(key)
         && !fallback.endpoints.is_empty()
-        && own.is_none_or(|own| own.endpoints.is_empty() || route.prefers_standby(own, fallback))
     {
-        // Only a Gateway API backend has `service_stats`. Unlike an Ingress canary, it keeps its
-        // share without endpoints. The default backend's page must not count as a success for that
-        // Service, so the metrics record 503.
-        if route.service_stats.is_some() {
-            record.hidden_failure = Some(StatusCode::SERVICE_UNAVAILABLE);
+        if own.is_none_or(|own| own.endpoints.is_empty() || route.prefers_standby(own, fallback)) {
+            record.count_standby(route);
+            return Ok(fallback);
         }
-        return Ok(fallback);
+        *standby = (route.fails_over() && fallback.is_usable()).then(|| fallback.clone());
     }
     own.ok_or_else(|| Refusal::new(Reason::NoBackend, "the backend Service is not known yet"))
 }

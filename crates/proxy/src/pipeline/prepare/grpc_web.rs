@@ -20,6 +20,9 @@ pub fn translate(request: &mut Request<RequestBody>, max_body: Option<u64>) -> O
         return None;
     }
 
+    // `+proto` is the default format. Servers that share a port with HTTP through cmux know only
+    // the type without it.
+    let format = if format == b"+proto" { &[] } else { format };
     let content_type = content_type_in(GrpcDialect::Native, format)?;
     headers.insert(Known::ContentType, content_type);
     headers.insert(Known::Te, HeaderValue::from_static("trailers"));

@@ -1,5 +1,7 @@
 //! Computes the request target and host for the backend.
 
+use std::sync::Arc;
+
 use http::header::HOST;
 use http::{HeaderValue, StatusCode, Uri};
 use portcullis_base::message::Request;
@@ -33,6 +35,7 @@ pub fn plan(
     request: &ClientRequest<'_>,
     route: &Route,
     cluster: &Cluster,
+    standby: &mut Option<Arc<Cluster>>,
     scripted: &mut Option<Box<SnippetState>>,
 ) -> Result<Option<Box<Rewritten>>, Box<Refusal>> {
     if route.rewrite.is_none() && scripted.is_none() {
@@ -59,7 +62,11 @@ pub fn plan(
     }
 
     if let Some(target) = &mut rewritten.target {
-        let written = || written.or_else(|| written_path(route, scripted.as_deref()));
+        let written = || {
+            written
+                .clone()
+                .or_else(|| written_path(route, scripted.as_deref()))
+        };
         let snapshot = request.snapshot();
 
         // A backend could read the first segment after `//` as an authority, and the rest as a
@@ -71,8 +78,13 @@ pub fn plan(
                 .unwrap_or_default();
         }
 
-        let service = &cluster.key.service;
-        readings::check_rewritten(request, snapshot, route, service, target.path(), written)?;
+        let check = |cluster: &Cluster| {
+            let service = &cluster.key.service;
+            readings::check_rewritten(request, snapshot, route, service, target.path(), written)
+        };
+        check(cluster)?;
+        // The same path may be guarded at the standby, which then must not get this request.
+        standby.take_if(|standby| check(standby).is_err());
     }
     Ok(Some(Box::new(rewritten)))
 }

@@ -27,6 +27,7 @@ use crate::pipeline::route::readings;
 use crate::pipeline::scripted::{self, SnippetState};
 use crate::upstream::SelectedBackend;
 use crate::upstream::body::ResponseBody;
+use crate::upstream::replay::Replay;
 use crate::upstream::retries::RetryLimits;
 
 /// Request headers that do not apply to the error page.
@@ -178,6 +179,7 @@ impl ErrorPage {
             backend,
             &fields.about_client,
             &mut request,
+            &Replay::default(),
             &retries,
             None,
         )

@@ -2,6 +2,7 @@
 //! no result.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use http::StatusCode;
@@ -50,6 +51,11 @@ impl EndpointChoice<'_> {
     /// Records an attempt without a response.
     #[cold]
     pub fn record_error(&self, error: &UpstreamError, client: &ClientFields) {
+        if error.has_dropped_request()
+            && let Some(health) = self.health()
+        {
+            health.drops_connections.store(true, Ordering::Relaxed);
+        }
         if is_failure(error) {
             self.record(EjectionOutcome::Failure, client);
         }

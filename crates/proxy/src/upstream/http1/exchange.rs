@@ -87,7 +87,8 @@ impl<B: UploadBody> Http1Exchange<B> {
             self.upload.resume();
             self.drive_upload(cx)?;
         }
-        self.poll_timeout(Some(pending.response_wait), cx).map(Err)
+        self.poll_timeout(Some(pending.response_wait), cx)
+            .map(|error| Err(pending.limit_retry(error)))
     }
 
     /// Resumes or stops the upload when the final response arrives. A backend that starts a 2xx

@@ -33,12 +33,7 @@ impl<B: UploadBody> Http2Exchange<B> {
         while let Poll::Ready(head) = self.lease.poll_head(cx) {
             self.progress();
 
-            // `has_started` is set by an interim response other than 100. The backend may then have
-            // processed the request, so it must not be retried.
-            let head = head.map_err(|error| match to_upstream_error(error) {
-                error if pending.has_started => error.retry(RetrySafety::Never),
-                error => error,
-            })?;
+            let head = head.map_err(|error| pending.limit_retry(to_upstream_error(error)))?;
             if !head.status.is_informational() {
                 // The backend may have responded without `100 Continue`, so the status decides
                 // whether the body is sent.
@@ -66,7 +61,7 @@ impl<B: UploadBody> Http2Exchange<B> {
 
         let wait = self.poll_upload(cx)?;
         self.poll_timeout(wait, Some(pending.response_wait), cx)
-            .map(Err)
+            .map(|error| Err(pending.limit_retry(error)))
     }
 
     /// Resumes or stops the upload when the final response arrives. A backend that starts a 2xx

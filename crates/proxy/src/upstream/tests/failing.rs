@@ -262,7 +262,8 @@ async fn a_session_returns_to_its_endpoint() {
                 &admit,
                 &client_fields,
                 None,
-                &mut request(Method::GET, ""),
+                request(Method::GET, "").parts_and_body().0,
+                &Replay::<Upload>::default(),
                 None,
             )
             .await

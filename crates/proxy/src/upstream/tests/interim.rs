@@ -279,7 +279,8 @@ async fn forwards_interim_responses() {
                 &admit,
                 &client_fields,
                 None,
-                &mut request,
+                request.parts_and_body().0,
+                &Replay::<Upload>::default(),
                 Some(&interim),
             )
             .await;

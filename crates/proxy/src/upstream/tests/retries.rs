@@ -102,7 +102,8 @@ async fn a_session_retries_its_endpoint_on_a_new_connection() {
                 &admit,
                 &client_fields,
                 None,
-                &mut get,
+                get.parts_and_body().0,
+                &Replay::<Upload>::default(),
                 None,
             )
             .await
