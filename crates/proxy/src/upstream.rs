@@ -285,6 +285,24 @@ impl Upstream {
                 live = Box::pin(self.wait(configured, policy, notes, admit, body, error)).await?;
                 continue;
             };
+
+            // A request that cannot be repeated avoids an endpoint that may lose it too. Other
+            // requests show whether that endpoint works.
+            if check != Some(IdleCheck::Cheap)
+                && choice
+                    .health()
+                    .is_some_and(|health| health.abandoned_requests.is_in_doubt())
+                && !parts.method.is_idempotent()
+                && !preference.is_some_and(|preference| preference.is_pinned(cluster))
+            {
+                if tried.pass_on(cluster) {
+                    continue;
+                }
+                if notes.is_some_and(|notes| notes.has_standby) {
+                    return Err(UpstreamError::new(FailureReason::Closed).retry(RetrySafety::Safe));
+                }
+            }
+
             choice.stats = stats;
             let endpoint = choice.endpoint;
             let transport = admit(endpoint)?;

@@ -1,7 +1,7 @@
 //! One table of failures: each way in which a server fails, in each setup and for each kind of route.
 //!
 //! A request is delivered at most three times, and a POST at most once. While another server works,
-//! the only request that may be lost is a POST that the failing server has read.
+//! none is lost after the first request has shown the failure.
 
 mod app;
 
@@ -148,16 +148,14 @@ impl Cell {
         ));
         let is_served = response.status == 200 && response.text() == body;
 
-        let at_failing = self.failing.deliveries(path);
-        let deliveries = at_failing + self.working.deliveries(path);
+        let deliveries = self.failing.deliveries(path) + self.working.deliveries(path);
         let allowed = if method == "POST" { 1 } else { ATTEMPTS };
 
         let returns = matches!(self.failure, Failure::Restarts | Failure::CrashesOnOneUrl);
         let outlasts_failure = returns && self.kind != Kind::Ingress && path != BUG;
         let has_server = self.layout != Layout::Alone || outlasts_failure;
-        let may_be_lost = !has_server || method == "POST" && at_failing > 0;
 
-        let is_right = deliveries <= allowed && (is_served || may_be_lost);
+        let is_right = deliveries <= allowed && (is_served || !has_server);
         let (name, status) = (&self.name, response.status);
         (!is_right)
             .then(|| format!("{name}: {method} {path} got {status} after {deliveries} deliveries"))

@@ -274,6 +274,19 @@ impl AttemptHistory {
         })
     }
 
+    /// Refunds the last attempt, if an endpoint that was not tried is healthy and not in doubt.
+    pub fn pass_on(&mut self, cluster: &Cluster) -> bool {
+        let has_better = self
+            .untried(cluster)
+            .filter_map(|at| cluster.health(at))
+            .any(|health| health.is_healthy() && !health.abandoned_requests.is_in_doubt());
+        if has_better {
+            self.tries -= 1;
+            self.next = NextEndpoint::Other;
+        }
+        has_better
+    }
+
     fn untried(&self, cluster: &Cluster) -> impl Iterator<Item = usize> {
         (0..cluster.endpoints.len()).filter(move |at| {
             // The other address of a server only helps if the server was not reached.

@@ -375,6 +375,9 @@ impl EndpointHealth {
         self.set_last_failed(known.last_failed.unwrap_or(known.since));
         self.connects.restore_state(known.connects);
         self.state.store(state.pack(), Ordering::Relaxed);
+        // The failures may be those of a port forwarder.
+        self.drops_connections
+            .store(known.failures > 0, Ordering::Relaxed);
         if known.hangs {
             self.abandoned_requests.restore_suspicion();
         }

@@ -19,7 +19,7 @@ use super::EndpointChoice;
 use crate::exchange::headers::GRPC_STATUS;
 use crate::exchange::headers::client_fields::ClientFields;
 use crate::upstream::body::ResponseBody;
-use crate::upstream::error::{RequestPhase, UpstreamError};
+use crate::upstream::error::{RequestPhase, RetrySafety, UpstreamError};
 use crate::upstream::pool::PoolProtocol;
 
 impl EndpointChoice<'_> {
@@ -51,10 +51,17 @@ impl EndpointChoice<'_> {
     /// Records an attempt without a response.
     #[cold]
     pub fn record_error(&self, error: &UpstreamError, client: &ClientFields) {
-        if error.has_dropped_request()
-            && let Some(health) = self.health()
-        {
-            health.drops_connections.store(true, Ordering::Relaxed);
+        if let Some(health) = self.health() {
+            if error.has_dropped_request() {
+                health.drops_connections.store(true, Ordering::Relaxed);
+            }
+
+            // A stale connection is usually harmless. It counts only if the doubt costs nothing,
+            // because an equal endpoint can take over.
+            let has_peers = self.cluster.endpoints.len() > 1;
+            if error.retry == RetrySafety::IfIdempotent && (!error.is_stale || has_peers) {
+                health.abandoned_requests.lost(Moment::now());
+            }
         }
         if is_failure(error) {
             self.record(EjectionOutcome::Failure, client);
@@ -152,7 +159,7 @@ impl Drop for RequestTimeout<'_> {
 mod tests {
     use super::*;
     use crate::exchange::body_error::RequestBodyError;
-    use crate::upstream::error::{FailureReason, RetrySafety};
+    use crate::upstream::error::FailureReason;
     use crate::upstream::tests::Upload;
 
     #[test]
