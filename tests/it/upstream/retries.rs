@@ -327,15 +327,15 @@ fn body_is_resent_only_if_method_or_route_allows_it() {
             ("error http_503", status),
             ("error http_503 non_idempotent", 200),
         ] {
-            let gateway = gateway(
-                &[failing, echo.address()],
-                &[("proxy-next-upstream", causes)],
-            );
             for (method, length, worst) in [
                 ("PUT", MAX_KEPT, 200),
                 ("PUT", MAX_KEPT + 1, status),
                 ("POST", 10, of_post),
             ] {
+                let gateway = gateway(
+                    &[failing, echo.address()],
+                    &[("proxy-next-upstream", causes)],
+                );
                 // Round robin starts at least one of them at the failing endpoint.
                 let body = text(length);
                 let responses =

@@ -26,6 +26,9 @@ use super::error::{FailureReason, UpstreamError};
 /// unreachable. The kernel retransmits the first SYN after one second.
 const SYN_RETRANSMIT: Duration = Duration::from_secs(1);
 
+/// The most endpoints that one request passes over because they are in doubt.
+const MAX_PASSED: usize = 16;
+
 /// A request's preference among endpoints, such as session affinity.
 pub trait Preference {
     /// Returns the position of the endpoint to try next. Endpoints that were `tried` are used only
@@ -280,11 +283,12 @@ impl AttemptHistory {
             .untried(cluster)
             .filter_map(|at| cluster.health(at))
             .any(|health| health.is_healthy() && !health.abandoned_requests.is_in_doubt());
-        if has_better {
-            self.tries -= 1;
-            self.next = NextEndpoint::Other;
+        if !has_better || self.earlier.len() >= MAX_PASSED {
+            return false;
         }
-        has_better
+        self.tries -= 1;
+        self.next = NextEndpoint::Other;
+        true
     }
 
     fn untried(&self, cluster: &Cluster) -> impl Iterator<Item = usize> {
