@@ -286,21 +286,17 @@ impl Upstream {
                 continue;
             };
 
-            // A request that cannot be repeated avoids an endpoint that may lose it too. Other
-            // requests show whether that endpoint works.
+            // A request that cannot be repeated avoids an endpoint that may lose it too. It does not
+            // go to the standby for that: any visitor could send all writes to a sorry page.
             if check != Some(IdleCheck::Cheap)
                 && choice
                     .health()
                     .is_some_and(|health| health.abandoned_requests.is_in_doubt())
                 && !parts.method.is_idempotent()
-                && !preference.is_some_and(|preference| preference.is_pinned(cluster))
+                && !is_pinned(preference, cluster)
+                && tried.pass_on(cluster)
             {
-                if tried.pass_on(cluster) {
-                    continue;
-                }
-                if notes.is_some_and(|notes| notes.has_standby) {
-                    return Err(UpstreamError::new(FailureReason::Closed).retry(RetrySafety::Safe));
-                }
+                continue;
             }
 
             choice.stats = stats;
@@ -414,6 +410,12 @@ impl Upstream {
                     self.follow_endpoints(configured, cluster, &mut tried)
                 };
                 let next = newer.as_deref().unwrap_or(cluster);
+
+                // A slow endpoint still has the session, and no other one knows it.
+                let retries = RetryLimits {
+                    repeats_timeouts: retries.repeats_timeouts && !is_pinned(preference, cluster),
+                    ..*retries
+                };
                 let Some(delay) = retries.plan(failure, &parts.method, next, &mut tried, elapsed)
                 else {
                     match outcome {
@@ -775,6 +777,10 @@ fn max_earlier_streams(too_late: u32) -> u32 {
     } else {
         128_u32.checked_shr(too_late).unwrap_or(0)
     }
+}
+
+fn is_pinned(preference: Option<&dyn Preference>, cluster: &Cluster) -> bool {
+    preference.is_some_and(|preference| preference.is_pinned(cluster))
 }
 
 /// Selects the check for an idle connection. The thorough one costs a system call, which a

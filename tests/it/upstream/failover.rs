@@ -1,7 +1,8 @@
 //! One table of failures: each way in which a server fails, in each setup and for each kind of route.
 //!
 //! A request is delivered at most three times, and a POST at most once. While another server works,
-//! none is lost after the first request has shown the failure.
+//! none is lost after the first request has shown the failure. The exception is a POST that a server
+//! with an open port has read, while only a standby could have taken it.
 
 mod app;
 
@@ -155,7 +156,10 @@ impl Cell {
         let outlasts_failure = returns && self.kind != Kind::Ingress && path != BUG;
         let has_server = self.layout != Layout::Alone || outlasts_failure;
 
-        let is_right = deliveries <= allowed && (is_served || !has_server);
+        let is_unrepeatable = method == "POST" && self.failing.deliveries(path) > 0;
+        let may_be_lost = !has_server || is_unrepeatable && self.layout != Layout::List;
+
+        let is_right = deliveries <= allowed && (is_served || may_be_lost);
         let (name, status) = (&self.name, response.status);
         (!is_right)
             .then(|| format!("{name}: {method} {path} got {status} after {deliveries} deliveries"))

@@ -224,6 +224,10 @@ fn checks_have_the_host_and_the_tls_options_of_their_route() {
     );
     until_checked_as("app.internal app.internal");
 
+    let snippet = "portcullis.dev/configuration-snippet: 'proxy_set_header Host app.internal:81;'";
+    gateway.write("route.yaml", &with(snippet));
+    until_checked_as("app.internal app.internal:81");
+
     let policy = |name: &str| {
         let spec = format!(
             "targetRefs: [{{group: '', kind: Service, name: main}}], \
@@ -232,7 +236,7 @@ fn checks_have_the_host_and_the_tls_options_of_their_route() {
         object("BackendTLSPolicy", "main", &spec)
     };
     gateway.write("policy.yaml", &policy("api.example"));
-    until_checked_as("api.example app.internal");
+    until_checked_as("api.example app.internal:81");
 
     gateway.write("policy.yaml", &policy("wrong.example"));
     until_unhealthy(&gateway, 1.0);
@@ -362,6 +366,60 @@ fn each_dead_port_of_a_service_is_a_problem_of_its_own() {
         let problems = gateway.admin("/api/v1/problems");
         problems.matches("accepts no connections").count() == 2
     });
+}
+
+#[test]
+fn a_dropped_request_sends_no_write_to_the_standby() {
+    let standby = Server::start("standby");
+    let main = Backend::on_request(|request, wire| {
+        if request.target != "/.env" {
+            _ = wire.send("HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 4\r\n\r\nmain");
+        }
+        After::Close
+    });
+    let gateway = Setup::new()
+        .manifest(external("main", main.address(), ""))
+        .manifest(external("standby", standby.address(), ""))
+        .ingress(&with_standby("a"))
+        .start();
+
+    assert_eq!(gateway.client().get("a.example", "/.env").text(), "standby");
+    let order = "POST / HTTP/1.1\r\nHost: a.example\r\nContent-Length: 0\r\n\r\n";
+    assert_eq!(gateway.client().ask(order).text(), "main");
+}
+
+#[test]
+fn a_slow_request_stays_with_the_endpoint_of_its_session() {
+    let servers = [(); 2].map(|()| {
+        Backend::on_request(|request, wire| {
+            if request.target != "/report" {
+                _ = wire.send("HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
+            }
+            After::KeepAlive
+        })
+    });
+    let ingress = Ingress::new("a", "a.example")
+        .path("Prefix", "/", "web")
+        .annotation("affinity", "cookie")
+        .annotation("proxy-read-timeout", "1");
+    let gateway = Setup::new()
+        .service("web", &servers.each_ref().map(Backend::address))
+        .ingress(&ingress)
+        .start();
+
+    let first = gateway.client().get("a.example", "/");
+    let cookie = first
+        .field("set-cookie")
+        .unwrap()
+        .split(';')
+        .next()
+        .unwrap();
+    let report = format!("GET /report HTTP/1.1\r\nHost: a.example\r\nCookie: {cookie}\r\n\r\n");
+    assert_eq!(gateway.client().ask(report).status, 504);
+
+    let mut counts = servers.each_ref().map(|server| server.requests().len());
+    counts.sort_unstable();
+    assert_eq!(counts, [0, 2]);
 }
 
 #[test]

@@ -91,12 +91,26 @@ impl CheckClient {
     fn of(route: &Route, backend: &Arc<ClusterKey>) -> Self {
         let is_standby = route.fallback.as_ref() == Some(backend);
         let of_standby = route.policy.standby_host.as_ref().filter(|_| is_standby);
-        let stated = of_standby.or_else(|| route.rewrite.as_ref()?.host.as_ref());
-        let host = match (stated, &route.host) {
-            (Some(stated), _) => stated.to_str().ok().map(str::to_owned),
-            (None, HostPattern::Exact(name)) => Some(name.to_string()),
-            (None, _) => None,
+        let text = |host: &HeaderValue| host.to_str().ok().map(str::to_owned);
+
+        // A header rule overrides a rewrite. One with variables usually passes on the route's host.
+        let rules = route.policy.headers.iter().flat_map(|it| &it.request);
+        let of_rule = rules
+            .rev()
+            .find(|(name, _)| name == HOST)
+            .and_then(|(_, value)| {
+                Some(value.without_variables()).filter(|host| !host.is_empty() && value.is(host))
+            });
+        let of_rewrite = || text(route.rewrite.as_ref()?.host.as_ref()?);
+        let of_route = || match &route.host {
+            HostPattern::Exact(name) => Some(name.to_string()),
+            _ => None,
         };
+        let host = of_standby
+            .and_then(text)
+            .or(of_rule)
+            .or_else(of_rewrite)
+            .or_else(of_route);
         Self {
             policy: route.policy.clone(),
             host,

@@ -55,11 +55,7 @@ impl EndpointChoice<'_> {
             if error.has_dropped_request() {
                 health.drops_connections.store(true, Ordering::Relaxed);
             }
-
-            // A stale connection is usually harmless. It counts only if the doubt costs nothing,
-            // because an equal endpoint can take over.
-            let has_peers = self.cluster.endpoints.len() > 1;
-            if error.retry == RetrySafety::IfIdempotent && (!error.is_stale || has_peers) {
+            if error.retry == RetrySafety::IfIdempotent {
                 health.abandoned_requests.lost(Moment::now());
             }
         }
