@@ -187,7 +187,7 @@ fn a_kill_of_an_idle_generation_refuses_nothing() {
 #[test]
 fn a_generation_that_loses_its_supervisor_frees_the_admin_port_while_it_drains() {
     let backend = Backend::echo();
-    let gateway = Setup::new().manifest(site(&backend)).start();
+    let mut gateway = Setup::new().manifest(site(&backend)).start();
     let [supervisor, generation] = gateway.processes();
     let mut client = gateway.client();
     client.send("POST / HTTP/1.1\r\nHost: a.example\r\nContent-Length: 1\r\n\r\n");
@@ -200,6 +200,7 @@ fn a_generation_that_loses_its_supervisor_frees_the_admin_port_while_it_drains()
         gateway.log().contains("draining connections")
     });
     kill_process(supervisor, Signal::KILL).unwrap();
+    gateway.wait();
     eventually("the port", || {
         std::net::TcpStream::connect(gateway.admin).is_err()
     });

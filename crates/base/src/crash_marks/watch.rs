@@ -197,7 +197,7 @@ mod tests {
     fn a_kill_is_certain_only_if_the_object_exhausted_memory() {
         for (from, to, limit, retry) in [
             (20, 60, Some(256), Some(30)),
-            (250, 251, Some(256), Some(30)),
+            (250, 251, Some(256), Some(0)),
             (180, 240, Some(256), None),
             (20, 200, None, None),
         ] {

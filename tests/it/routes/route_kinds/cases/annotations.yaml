@@ -354,6 +354,16 @@ cases:
 
   # Errors
   default-backend: {with: {default-backend: other}, service: empty, steps: [{has: [body other]}]}
+  standby-host:
+    base: {default-backend: other}
+    with: {default-backend-vhost: standby.example}
+    service: empty
+    steps: [{has: ["other> host: standby.example"]}]
+  standby-name:
+    base: {backend-protocol: HTTPS, default-backend: deep}
+    with: {default-backend-ssl-name: backend.example}
+    service: empty
+    steps: [{has: ["deep> sni [backend.example]"]}]
   custom-errors:
     with: &pages {default-backend: other, custom-http-errors: "404,502"}
     steps: [{send: ["Web-Status: 404"], has: ["other> x-code: 404", "x-ingress-name: <name>", "x-service-name: web"]}]
