@@ -48,6 +48,9 @@ const PUBLIC_PATHS: [&str; 3] = ["/healthz", "/readyz", "/metrics"];
 /// With `share-ports`, this header names the pod that responded.
 pub const POD: HeaderName = HeaderName::from_static("portcullis-pod");
 
+/// Responses have this header while the manifest folders are refused.
+pub const EDITS_WAITING: HeaderName = HeaderName::from_static("portcullis-edits-waiting");
+
 type AdminResponse = Response<AdminBody>;
 /// Renders one API resource. The last argument is the current time.
 type Render = fn(&AdminState, &Query, Timestamp) -> Result<String, ApiRejection>;
@@ -182,6 +185,10 @@ impl Admin {
         };
 
         add_security_headers(answer.headers_mut());
+
+        if answer.status().is_success() && self.state.view().sources.iter().any(|it| it.refused.is_some()) {
+            answer.headers_mut().insert(EDITS_WAITING, HeaderValue::from_static("true"));
+        }
 
         // Pods that share a port take each other's connections, so a local client needs to know
         // which pod it reached.

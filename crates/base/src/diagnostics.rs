@@ -39,7 +39,8 @@ use crate::names::object::{NameParts, ObjectName, PASSWORD_FILE};
 const MAX_HOSTS: usize = 20;
 
 /// Site options that correspond to an annotation with a different name.
-pub const TARGET_ANNOTATIONS: [(&str, &str); 3] = [
+pub const TARGET_ANNOTATIONS: [(&str, &str); 4] = [
+    ("fallback", "fallback-file"),
     ("target-ca", "proxy-ssl-secret"),
     ("target-fingerprint", "proxy-ssl-fingerprint"),
     ("target-name", "proxy-ssl-name"),

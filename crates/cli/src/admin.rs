@@ -14,6 +14,7 @@ use hyper_util::rt::TokioIo;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use portcullis_base::outgoing::connect_directly;
 use portcullis_base::pod::PodIdentity;
+use portcullis_base::text::printable;
 use portcullis_daemon::{running, runtime};
 use portcullis_settings::listeners::RunsIn;
 use serde_json::Value;
@@ -94,6 +95,7 @@ const ATTEMPTS_FOR_POD: usize = 32;
 pub(super) struct AdminReply {
     pub status: StatusCode,
     pod: Option<HeaderValue>,
+    has_waiting_edits: bool,
     body: Bytes,
 }
 
@@ -133,6 +135,14 @@ impl AdminArgs {
             answer = get(&address);
         }
 
+        // Whatever the command prints describes the last accepted configuration, not the files.
+        if answer.as_ref().is_ok_and(|reply| reply.has_waiting_edits)
+            && let Ok(status) = self::get(&address, "/api/v1/status", None).and_then(|it| it.json(&address))
+            && let Some(message) = waiting_edits(&status)
+        {
+            errln!("warning: {}", printable(message));
+        }
+
         self.selected.get_or_init(|| address);
         answer
     }
@@ -149,6 +159,12 @@ impl AdminArgs {
         };
         Ok(text.print()?)
     }
+}
+
+/// Returns why edits are waiting, according to a gateway's `status`.
+pub(super) fn waiting_edits(status: &Value) -> Option<&str> {
+    let mut sources = status["sources"].as_array()?.iter();
+    sources.find(|source| source.get("refused").is_some())?["last_error"].as_str()
 }
 
 fn local(port: u16) -> String {
@@ -268,6 +284,7 @@ pub(super) async fn exchange(
         Ok(AdminReply {
             status: head.status,
             pod: head.headers.remove(portcullis_admin::POD),
+            has_waiting_edits: head.headers.contains_key(portcullis_admin::EDITS_WAITING),
             body,
         })
     };

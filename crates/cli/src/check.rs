@@ -3,6 +3,7 @@
 //! Exit codes: 0 without errors, 1 with errors (or warnings, with `--strict`), 2 for wrong usage.
 
 mod definitions;
+mod folders;
 mod lines;
 mod locate;
 mod missing;
@@ -25,6 +26,7 @@ use portcullis_compile::is_served;
 use portcullis_daemon::app::GeoFiles;
 use portcullis_daemon::runtime;
 use portcullis_issuers::acme;
+use portcullis_proxy::files::folder::own_paths;
 use portcullis_settings::load::{ConfigMapSettings, LoadedSettings, Notice, SettingsInputs};
 use portcullis_settings::value::Raw;
 use portcullis_sources::kubernetes::read_config_map;
@@ -189,6 +191,7 @@ fn check(paths: Vec<PathBuf>, loaded: LoadedSettings) -> anyhow::Result<CheckRes
     databases.refresh(&settings, None);
     let of_files: Vec<_> = of_files.chain(databases.diagnostics()).collect();
 
+    let own = [own_paths(&settings), paths.clone()].concat();
     let manifests = ManifestPaths::open(paths)?;
     let mut batch = manifests.read(&settings);
     let mesh_files = MeshFiles::default().scan(&MeshPaths::of(&settings));
@@ -198,6 +201,7 @@ fn check(paths: Vec<PathBuf>, loaded: LoadedSettings) -> anyhow::Result<CheckRes
 
     let mut result = CheckResult::new(examine_batch(batch, settings)?, &notices, manifests);
     result.diagnostics.extend(of_files);
+    result.diagnostics.extend(folders::problems(&result.examined, &own));
     result.diagnostics.sort();
     // The mesh files come from the settings, so they do not count as objects in the manifests.
     result.objects = result.objects.saturating_sub(mesh_file_count);

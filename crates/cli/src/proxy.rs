@@ -29,6 +29,7 @@ use portcullis_daemon::supervisor::ShutdownOptions;
 use portcullis_daemon::{running, runtime};
 use portcullis_issuers::local_ca;
 use portcullis_issuers::local_ca::LocalCa;
+use portcullis_proxy::files::folder::PublicFolder;
 use portcullis_settings::Settings;
 use portcullis_snapshot::access::oidc::CALLBACK_PATH;
 use portcullis_sources::sites::{SiteNaming, SiteSpec, SiteTarget};
@@ -52,16 +53,20 @@ use crate::{container, expand, quoting};
 #[command(after_help = "Examples:
   portcullis proxy app.localhost 3000 api.localhost http://127.0.0.1:4000
   portcullis proxy app.localhost 3000 app.localhost/api 4000 --strip-prefix
+  portcullis proxy app.localhost ./dist app.localhost/api 4000 --fallback /index.html
   portcullis proxy nas.localhost https://nas.internal:5001 --target-ca nas.crt
   portcullis proxy shop.example.com 3000 --acme-email you@example.com")]
 pub struct ProxyArgs {
     /// One or more host and target pairs. The host can include a path; the target is a local port,
-    /// HOST:PORT, a URL or unix:/PATH
+    /// HOST:PORT, a URL, unix:/PATH or a folder
     #[arg(required = true, value_name = "HOST TARGET")]
     sites: Vec<String>,
     /// Strip the site's path prefix from requests: for HOST/api, /api/users is forwarded as /users
     #[arg(long)]
     strip_prefix: bool,
+    /// The file that a folder serves in place of a missing one, for a single-page app
+    #[arg(long, value_name = "FILE")]
+    fallback: Option<String>,
     /// HTTP port, which redirects to HTTPS [default: the first free port from 8080; 80 with
     /// --acme-email]
     #[arg(long, value_name = "PORT", env = "PORTCULLIS_HTTP_PORT", value_parser = value_parser!(u16).range(1..))]
@@ -336,6 +341,11 @@ impl ProxyArgs {
             if self.strip_prefix {
                 site.stripped = site.location.prefix.clone();
             }
+            if let Some(file) = &self.fallback
+                && site.targets.iter().any(|it| it.as_folder().is_some())
+            {
+                site.annotations.insert("fallback-file".into(), file.clone());
+            }
             for (name, value) in login.iter().flat_map(|login| &login.annotations) {
                 site.annotations.insert((*name).into(), value.clone());
             }
@@ -367,6 +377,15 @@ impl ProxyArgs {
                 "--strip-prefix: no host has a path: write one, as in app.localhost/api 4000"
                     .into(),
             );
+        }
+
+        let folders = Vec::from_iter(targets(sites).filter_map(SiteTarget::as_folder));
+        if self.fallback.is_some() && folders.is_empty() {
+            return Err("--fallback: no target is a folder: write one, as in app.localhost ./dist".into());
+        }
+        let own = Vec::from_iter(state_files::folder(self.state_dir.as_deref()));
+        for folder in folders {
+            PublicFolder::open(folder, &own).map_err(|fault| format!("{} {fault}", folder.display()))?;
         }
 
         // Only fixed ports can clash with a target, because `select_ports` avoids the targets'

@@ -12,7 +12,7 @@ use clap::{Args, value_parser};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use super::admin::AdminArgs;
+use super::admin::{AdminArgs, waiting_edits};
 use super::fields::{list, number};
 use super::output::EscapedText;
 
@@ -20,7 +20,7 @@ use super::output::EscapedText;
 ///
 /// Once it's ready, the new generation takes over the sockets without dropping connections. It
 /// picks up an updated binary and any settings that require a restart. Exits with 1 if the new
-/// generation fails; the old one keeps serving.
+/// generation fails, in which case the old one keeps serving, or if edits are waiting for a repair.
 #[derive(Args, Clone, Debug)]
 pub struct RestartArgs {
     #[command(flatten)]
@@ -30,7 +30,7 @@ pub struct RestartArgs {
     pub timeout: u64,
 }
 
-/// The reason why no new generation is serving.
+/// The reason why no new generation is serving the current files.
 #[derive(Debug, thiserror::Error)]
 pub enum RestartError {
     #[error("the admin port does not report the process ID of the supervisor")]
@@ -47,6 +47,8 @@ pub enum RestartError {
     Signal { pid: u64, source: std::io::Error },
     #[error("{0}")]
     Failed(String),
+    #[error("it serves the last accepted configuration, without your edits. {0}")]
+    EditsWaiting(String),
     #[error("no new generation after {0} s: see `portcullis status`")]
     Timeout(u64),
 }
@@ -78,7 +80,10 @@ impl RestartArgs {
                 self.admin.print(&status, |status| {
                     EscapedText::from_line(format!("Generation {} is serving.", serving(status)))
                 })?;
-                return Ok(ExitCode::SUCCESS);
+                return match waiting_edits(&status) {
+                    Some(why) => Err(RestartError::EditsWaiting(why.into()).into()),
+                    None => Ok(ExitCode::SUCCESS),
+                };
             }
 
             // A generation that is newer than the old one and still starting is the one that this

@@ -38,6 +38,11 @@ impl Stall {
         Self { limit, wait: None }
     }
 
+    /// Raises the limit to `limit`, unless it is longer already.
+    pub fn allow(&mut self, limit: Duration) {
+        self.limit = self.limit.max(limit);
+    }
+
     /// Ends the current wait.
     pub fn reset(&mut self) {
         self.wait = None;

@@ -12,6 +12,7 @@ pub mod recovery;
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::HashMap;
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,11 +27,12 @@ use portcullis_snapshot::mesh::edge::BackendLink;
 use portcullis_snapshot::shared::SharedSnapshot;
 use portcullis_tls::client::{ClientTls, MeshTls};
 use tokio::sync::{Mutex, Semaphore};
-use tokio::task::{AbortHandle, spawn_local};
+use tokio::task::{AbortHandle, spawn_blocking, spawn_local};
 use tokio::time::{sleep, timeout};
 
 use self::clients::{CheckClient, CheckClients};
 use crate::exchange::last_addresses::LastAddresses;
+use crate::files::folder::{PublicFolder, own_paths};
 use crate::upstream::pool::PoolLimits;
 use crate::upstream::resolver::{ApiServerAddresses, NameResolver, protected_by_mesh};
 use crate::upstream::{MeshTransport, Upstream, admission};
@@ -143,6 +145,7 @@ struct RunningCheck {
 impl RunningCheck {
     fn start(target: Rc<CheckTarget>, checker: Rc<HealthChecker>) -> Self {
         let task = match target.cluster.name() {
+            None if target.cluster.is_folder => spawn_local(target.clone().watch_folder(checker)),
             Some(_) => spawn_local(target.clone().watch_name(checker)),
             None => spawn_local(target.clone().watch(checker)),
         };
@@ -301,6 +304,33 @@ impl CheckTarget {
                         self.failed(&error);
                     }
                 }
+            }
+            sleep(self.check.interval).await;
+        }
+    }
+
+    /// Opens the folder at each interval, so that a fault shows before a visitor meets it.
+    async fn watch_folder(self: Rc<Self>, checker: Rc<HealthChecker>) {
+        let Endpoint::Folder(path) = &*self.endpoint else { return };
+        let fail = |fault: String| {
+            self.health.folder_fault.store(Some(fault.clone().into()));
+            self.failed(&CheckError::Request(format!("the folder {fault}")));
+        };
+        loop {
+            let (path, own) = (PathBuf::from(&**path), own_paths(&checker.shared.load().settings));
+            let mut opened = spawn_blocking(move || PublicFolder::open(&path, &own).map(drop));
+
+            // A disk that hangs gets no second thread.
+            let outcome = match timeout(TIMEOUT, &mut opened).await {
+                Ok(outcome) => outcome,
+                Err(_) => {
+                    fail("does not respond: check its disk or its server".into());
+                    opened.await
+                }
+            };
+            match outcome {
+                Ok(Err(fault)) => fail(fault.to_string()),
+                _ => self.passed(),
             }
             sleep(self.check.interval).await;
         }

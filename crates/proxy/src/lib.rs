@@ -24,6 +24,7 @@ pub mod dry_run;
 pub mod exchange;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
+pub mod files;
 pub mod health_checks;
 mod layer4;
 pub mod limit_sharing;

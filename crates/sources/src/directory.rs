@@ -78,7 +78,7 @@ impl DirectorySource {
         let now = Instant::now();
         tree.scan(now);
         // A missing file and half a key pair count only after a delay, and one can cause the other.
-        for seconds in 1..=2 {
+        for seconds in 1..=4 {
             tree.tick(now + Duration::from_secs(seconds));
         }
         Ok([start, tree.take_batch().unwrap_or_default()])

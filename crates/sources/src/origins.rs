@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ahash::HashMap;
 use portcullis_base::diagnostics::{Diagnostic, FilePosition, ObjectRef, TARGET_ANNOTATIONS};
-use portcullis_store::batch::SiteLines;
+use portcullis_store::batch::{SiteLines, SitePlace, SitePlaces};
 use portcullis_store::objects::{Kind, ObjectName};
 
 pub use portcullis_store::batch::ObjectOrigin;
@@ -18,12 +18,16 @@ use super::directory::file_group::FileGroup;
 pub struct FileOrigins {
     files: HashMap<ObjectRef, Arc<PathBuf>>,
     sites: HashMap<ObjectName, SiteLines>,
+    pub places: SitePlaces,
 }
 
 impl FileOrigins {
     pub fn apply(&mut self, (object, file): ObjectOrigin) {
         if file.is_none() && object.kind == Kind::Ingress {
             self.sites.remove(&object.id);
+            if let Some(key) = object.site() {
+                self.places.remove(key);
+            }
         }
         match file {
             Some(file) => self.files.insert(object, file),
@@ -34,6 +38,12 @@ impl FileOrigins {
     /// Returns whether the lines have changed.
     pub fn set_lines(&mut self, site: ObjectName, lines: SiteLines) -> bool {
         let has_changed = self.sites.get(&site) != Some(&lines);
+        if let (Some(key), Some(file)) = (site.site(), self.files.get(&ObjectRef::new(Kind::Ingress, &site))) {
+            let place = SitePlace { file: file.clone(), line: lines.entry };
+            if self.places.get(key) != Some(&place) {
+                self.places.insert(key.into(), place);
+            }
+        }
         self.sites.insert(site, lines);
         has_changed
     }

@@ -6,6 +6,7 @@
 //! [`SiteSpec`].
 
 pub mod entries;
+mod headers;
 pub mod inheritance;
 mod location;
 mod target;
@@ -23,12 +24,13 @@ use portcullis_store::annotations::{OWN_PREFIX, is_for_services};
 pub use self::location::SiteLocation;
 pub use self::target::{SiteTarget, TargetTls};
 
-/// The default timeout, which is effectively none: development servers leave WebSockets idle, and
-/// requests wait at breakpoints. The annotations need a number.
+/// The default timeout, which is effectively none: development servers leave WebSockets idle,
+/// requests wait at breakpoints, and viewers pause films. The annotations need a number.
 const YEAR_IN_SECONDS: &str = "31536000";
 /// Timeout annotations, each with the environment variable that sets it for the whole gateway
 /// instead.
-const TIMEOUTS: [(&str, &str); 2] = [
+const TIMEOUTS: [(&str, &str); 3] = [
+    ("send-timeout", "PORTCULLIS_CLIENT_BODY_TIMEOUT"),
     ("proxy-read-timeout", "PORTCULLIS_PROXY_READ_TIMEOUT"),
     ("proxy-send-timeout", "PORTCULLIS_PROXY_SEND_TIMEOUT"),
 ];
@@ -233,12 +235,14 @@ fn ingress(
     ];
     path.extend(backend.map(|backend| ("backend".into(), backend)));
     let http = Element::map([("paths", Element::List(vec![Element::Map(path)]))]);
-    let rule = Element::map([("host", Element::text(host.to_owned())), ("http", http)]);
 
-    let spec = Element::map([
-        ("tls", Element::List(vec![tls])),
-        ("rules", Element::List(vec![rule])),
-    ]);
+    // A rule without a host serves all other hosts, for which no certificate can be requested.
+    let spec = if host == "*" {
+        Element::map([("rules", Element::List(vec![Element::map([("http", http)])]))])
+    } else {
+        let rule = Element::map([("host", Element::text(host.to_owned())), ("http", http)]);
+        Element::map([("tls", Element::List(vec![tls])), ("rules", Element::List(vec![rule]))])
+    };
     Element::map([
         ("apiVersion", Element::text("networking.k8s.io/v1")),
         ("kind", Element::text("Ingress")),

@@ -57,6 +57,16 @@ pub struct SiteLines {
     pub options: Vec<(String, u64)>,
 }
 
+/// Where the entry of a site starts.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
+pub struct SitePlace {
+    pub file: Arc<PathBuf>,
+    pub line: u64,
+}
+
+/// The place of each site, by its key.
+pub type SitePlaces = portcullis_base::shared_map::SharedMap<Box<str>, SitePlace>;
+
 /// All diagnostics of one file. The list is empty if the file was fixed or deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileDiagnostics {

@@ -103,6 +103,9 @@ reasons! {
     GeoDatabaseMissing: "geo_database_missing", SERVICE_UNAVAILABLE,
         "The route or its access rules read a MaxMind database that is missing.",
         "Provide the file that portcullis problems names.";
+    FolderUnavailable: "folder_unavailable", SERVICE_UNAVAILABLE,
+        "The site's folder is missing or unreadable, or overlaps the gateway's own.",
+        "Correct the folder that portcullis problems names.";
     HealthCheck: "health_check", OK, "The gateway answers this path for health checks of load balancers.";
     HttpsRedirect: "https_redirect", PERMANENT_REDIRECT, "Plain HTTP is redirected to HTTPS.";
     HttpsRequired: "https_required", FORBIDDEN, "The path has a guarded rule that is only attached to the HTTPS listener.",

@@ -13,6 +13,7 @@ use portcullis_snapshot::backends::endpoint_health::{EndpointFailure, FailureKin
 use portcullis_snapshot::mesh::edge::BackendLink;
 use portcullis_snapshot::routing::conditions::Conditions;
 use portcullis_snapshot::routing::hosts::{BackendProtocol, RouteAction};
+use portcullis_store::batch::SitePlace;
 use serde::Serialize;
 
 use super::access::{RouteAccess, RuleJson};
@@ -220,6 +221,12 @@ fn protocol_name(protocol: BackendProtocol) -> &'static str {
 pub struct RouteDetails<'a> {
     #[serde(flatten)]
     route: RouteJson<'a>,
+    /// The file and line of a site.
+    #[serde(flatten)]
+    place: Option<SitePlace>,
+    /// The `default-backend`, described like `backend`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    standby: Option<String>,
     path_type: &'static str,
     conditions: Vec<String>,
     access_rules: Vec<RuleJson>,
@@ -264,6 +271,8 @@ impl<'a> RouteDetails<'a> {
         };
         let details = |served: &'a ServedRoute| Self {
             route: RouteJson::new(host, served, clusters, &mut unhealthy),
+            place: served.route.owner.site().and_then(|key| configuration.sites.get(key).cloned()),
+            standby: served.route.fallback.as_ref().map(|key| describe_backend(key, clusters)),
             path_type: served.path_type(),
             conditions: served.conditions().map(condition_names).unwrap_or_default(),
             access_rules: RouteAccess::of(host, served).rules(&configuration.snapshot.settings),

@@ -19,6 +19,7 @@ use portcullis_proxy::exchange::providers::IdentityProviders;
 use portcullis_proxy::limit_sharing::SharingStatus;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::hosts::HostConfig;
+use portcullis_store::batch::SitePlaces;
 
 use super::inventory::Inventory;
 use crate::issuance::IssuanceView;
@@ -39,6 +40,7 @@ pub struct Configuration {
     pub wrong_clock: Option<String>,
     /// The watches and folders that the objects come from.
     pub sources: Vec<SourceStatus>,
+    pub sites: SitePlaces,
     /// The certificates with which a renewal can be undone.
     pub predecessors: Predecessors,
     /// This field and the next three are live state: unlike the rest, their content changes.
@@ -63,6 +65,7 @@ impl Configuration {
             is_served: true,
             wrong_clock: None,
             sources: Vec::new(),
+            sites: SitePlaces::default(),
             predecessors: Predecessors::default(),
             last_addresses: None,
             issuance: None,

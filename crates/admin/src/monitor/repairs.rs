@@ -21,6 +21,7 @@ use portcullis_settings::{Settings, schema};
 use portcullis_snapshot::backends::clusters::Endpoint;
 use portcullis_snapshot::backends::connect_history::ConnectFault;
 use portcullis_snapshot::backends::endpoint_health::{FailedCheck, HealthCheck};
+use portcullis_store::batch::SitePlace;
 
 pub use self::mode::Mode;
 use super::configuration::Configuration;
@@ -335,6 +336,13 @@ impl<'a> Repairs<'a> {
                      manifests and edit them"
                 ),
                 code: "portcullis proxy HOST TARGET --save site.yaml".into(),
+            };
+        }
+
+        if let Some(SitePlace { file, line }) = object.site().and_then(|key| self.0.sites.get(key)) {
+            return Instructions {
+                text: format!("{action} in {object}, at line {line} of its file"),
+                code: format!("${{EDITOR:-vi}} +{line} {}", quote(&file.to_string_lossy())),
             };
         }
 

@@ -65,6 +65,7 @@ topics! {
         EmptyFile: "A manifest is empty, perhaps because it was cut off.",
             "Restore the file's contents, or delete it.";
         FolderRefused: "A manifest has an error, so the last accepted configuration serves and all edits wait.",
+        FolderUnusable: "The folder of a site's files is missing or unreadable, or overlaps the gateway's own.",
             "Fix the file and line given in the message.";
         InvalidJson: "The file is not valid JSON.", "Fix the line given in the message.";
         InvalidYaml: "The file is not valid YAML.", "Fix the line given in the message.";

@@ -1,4 +1,4 @@
-//! Unix sockets as backends, written as `unix:/path`.
+//! Backends on this machine: a Unix socket, written as `unix:/path`, and a folder, as `files:/path`.
 
 /// The size of `sun_path`, without the terminating zero.
 const MAX_PATH: usize = 107;
@@ -24,6 +24,12 @@ pub fn socket_path(target: &str) -> Option<Result<&str, SocketPathError>> {
         path if path.contains(char::is_control) => Err(SocketPathError::Control),
         path => Ok(path),
     })
+}
+
+/// Returns the absolute path in `files:/path`.
+pub fn folder_path(target: &str) -> Option<&str> {
+    let path = target.strip_prefix("files:")?;
+    (path.starts_with('/') && !path.contains(char::is_control)).then_some(path)
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::path::Path;
 
 use portcullis_base::diagnostics::quoted;
 use portcullis_sources::sites::{SiteLocation, SiteSpec, SiteTarget, TargetTls};
@@ -23,7 +24,7 @@ pub fn parse(words: &[String]) -> Result<Vec<SiteSpec>, String> {
     for [host, target] in pairs {
         let location =
             parse_location(host).map_err(|reason| format!("host {}: {reason}", quoted(host)))?;
-        let target = SiteTarget::parse(target)
+        let target = parse_target(target)
             .map_err(|reason| format!("target of {location}: {reason}"))?;
 
         if sites.iter().any(|site| site.location == location) {
@@ -42,6 +43,16 @@ pub fn parse(words: &[String]) -> Result<Vec<SiteSpec>, String> {
         });
     }
     Ok(sites)
+}
+
+fn parse_target(text: &str) -> Result<SiteTarget, String> {
+    if !SiteTarget::is_folder_name(text) {
+        return SiteTarget::parse(text);
+    }
+    if !Path::new(text).is_dir() {
+        return Err(format!("{} is not a folder. For a socket, write unix:/PATH", quoted(text)));
+    }
+    SiteTarget::folder(text, Path::new(""))
 }
 
 /// Parses `HOST[/PATH]`. On the command line, `http://` most likely means that a target was written

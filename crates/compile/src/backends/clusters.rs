@@ -228,6 +228,12 @@ fn build(
     let endpoints = found.active;
     let unavailable = problem.as_ref().map(|problem| problem.unavailable);
 
+    // A folder has no requests to answer a check, so the check only opens it.
+    let check = match &endpoints[..] {
+        [Endpoint::Folder(_)] => Some(HealthCheck::of_folder()),
+        _ => check,
+    };
+
     let mut balancing = Balancing::default();
 
     // A missing Service has neither endpoints nor annotations, so the default balancing will do.

@@ -8,7 +8,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use portcullis_base::names::socket::{SocketPathError, socket_path};
+use portcullis_base::names::socket::{SocketPathError, folder_path, socket_path};
 use portcullis_base::names::{HostNameError, host_for_lookup};
 use portcullis_settings::Settings;
 pub(crate) use portcullis_snapshot::backends::address_rule::is_local;
@@ -32,7 +32,9 @@ pub(crate) enum ExternalNameError {
          endpoints"
     )]
     SocketInCluster,
-    #[error("a Unix socket cannot be the backend of a UDP service")]
+    #[error("no object in a cluster can serve a folder of the gateway; use a Service with endpoints")]
+    FolderInCluster,
+    #[error("a path cannot be the backend of a UDP service")]
     SocketForDatagrams,
     #[error("{0}")]
     SocketPath(#[from] SocketPathError),
@@ -51,6 +53,12 @@ pub(crate) fn endpoint(
             return Err(ExternalNameError::SocketInCluster);
         }
         return Ok(Endpoint::Unix(path?.into()));
+    }
+    if let Some(path) = folder_path(target) {
+        if settings.source.capabilities().shared {
+            return Err(ExternalNameError::FolderInCluster);
+        }
+        return Ok(Endpoint::Folder(path.into()));
     }
     if port == 0 {
         return Err(ExternalNameError::Port);
@@ -159,6 +167,7 @@ mod tests {
             ),
             ("unix:/run/app.sock", ExternalNameError::SocketInCluster),
             ("unix:///run/app.sock", ExternalNameError::SocketInCluster),
+            ("files:/etc", ExternalNameError::FolderInCluster),
             ("127.1", ExternalNameError::Number),
             ("2130706433", ExternalNameError::Number),
             ("0x7f000001", ExternalNameError::Number),

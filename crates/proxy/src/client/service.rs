@@ -60,6 +60,11 @@ pub trait DownloadBody: Body<Data = Bytes, Error: Error> + Unpin {
     /// because some clients send the whole request first, and fills the response buffer.
     fn drive_upload(&mut self, cx: &mut Context<'_>);
 
+    /// Returns how long the client may pause, if the route allows more than the usual limit.
+    fn pause_limit(&mut self) -> Duration {
+        Duration::ZERO
+    }
+
     /// Called when the whole body is queued for the client, if the server then waits for its
     /// delivery. It releases the request's resources.
     fn set_queued(&mut self) {}

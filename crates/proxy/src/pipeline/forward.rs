@@ -33,6 +33,7 @@ pub async fn forward(
     interim: Option<&Interim>,
 ) -> Response<ResponseBody<RequestBody>> {
     let connection = context.connection;
+    let of_folder = destination.response.take();
     let backend = destination.backend();
     let sent = Instant::now();
     let retries = match &backend.policy.retries {
@@ -50,7 +51,9 @@ pub async fn forward(
     }
 
     let mut uses_standby = false;
-    let forwarded = {
+    let forwarded = if let Some(response) = of_folder {
+        send::admit_to_folder(connection, &guard, backend.cluster).map(|()| *response)
+    } else {
         let mut attempts = context.record.attempts(&guard, sent);
         attempts.notes.has_standby = destination.standby.is_some();
         let backend = SelectedBackend {

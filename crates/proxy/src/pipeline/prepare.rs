@@ -5,6 +5,7 @@ pub mod affinity;
 pub mod balancing;
 mod canary;
 pub mod destination;
+mod file;
 mod grpc_web;
 mod mirror;
 pub mod rewrite;
@@ -18,12 +19,15 @@ use http_body::Body;
 use portcullis_base::fields::{AsValue, FieldValue};
 use portcullis_base::message::Request;
 use portcullis_snapshot::access::auth_filter::FieldEdit;
+use portcullis_snapshot::backends::clusters::Endpoint;
 use portcullis_snapshot::routing::hosts::{BackendProtocol, Route, RoutePolicy};
 use portcullis_snippets::header_rules::InputRule;
 use portcullis_telemetry::logging::is_debug;
 
 use self::destination::RequestDestination;
+use self::rewrite::Rewritten;
 use super::access::AccessProof;
+use super::access::certificate::fields::CertificateFields;
 use super::context::RequestContext;
 use super::debug_log;
 use super::fields::{self, FieldWriter};
@@ -32,6 +36,7 @@ use super::receive::request::ClientRequest;
 use super::receive::visitor::{Underscores, Visitor};
 use super::refusal::Refusal;
 use super::route::MatchedRoute;
+use super::route::matched::OtherReadings;
 use super::scripted;
 use crate::client::body::RequestBody;
 use crate::exchange::headers::X_ORIGINAL_FORWARDED_FOR;
@@ -45,17 +50,28 @@ pub struct BackendRequest<'a> {
     pub destination: RequestDestination,
 }
 
-/// Selects the backend, and turns the admitted request into the backend request.
-///
-/// Everything that depends on the client's request is computed before that request is changed, so
-/// that no variable reads what is meant for the backend.
+/// The backend of an admitted request, and the changes to its target.
+pub struct SelectedRoute {
+    destination: RequestDestination,
+    rewritten: Option<Box<Rewritten>>,
+    certificate: Option<Box<CertificateFields>>,
+    readings: Option<Box<OtherReadings>>,
+}
+
+impl SelectedRoute {
+    #[inline]
+    pub fn has_folder(&self) -> bool {
+        self.destination.cluster.is_folder
+    }
+}
+
+/// Selects the backend of an admitted request.
 #[inline]
-pub fn prepare<'a>(
-    request: ClientRequest<'a>,
+pub fn select(
+    request: &ClientRequest<'_>,
     matched: MatchedRoute,
-    admitted: AccessProof,
     context: &mut RequestContext<'_>,
-) -> Result<BackendRequest<'a>, Box<Refusal>> {
+) -> Result<SelectedRoute, Box<Refusal>> {
     let MatchedRoute {
         route,
         certificate,
@@ -64,9 +80,9 @@ pub fn prepare<'a>(
     } = matched;
 
     let scripted = context.scripted.as_deref();
-    let selected = destination::choose(&request, route, service, scripted, &mut context.record)
+    let selected = destination::choose(request, route, service, scripted, &mut context.record)
         .and_then(|mut destination| {
-            let rewritten = destination.plan_rewrite(&request, &mut context.scripted)?;
+            let rewritten = destination.plan_rewrite(request, &mut context.scripted)?;
             Ok((destination, rewritten))
         });
 
@@ -74,9 +90,37 @@ pub fn prepare<'a>(
     let forwarding = selected
         .as_ref()
         .map(|(destination, _)| &*destination.route);
-    context.plan_response(&request, forwarding.ok());
+    context.plan_response(request, forwarding.ok());
     let (destination, rewritten) = selected?;
+    Ok(SelectedRoute { destination, rewritten, certificate, readings })
+}
 
+/// Like [`prepare`], if the backend is a folder. The result has the folder's response.
+pub async fn prepare_for_folder<'a>(
+    mut request: ClientRequest<'a>,
+    mut selected: SelectedRoute,
+    admitted: AccessProof,
+    context: &mut RequestContext<'_>,
+) -> Result<BackendRequest<'a>, Box<Refusal>> {
+    if let Some(Endpoint::Folder(folder)) = selected.destination.cluster.endpoints.first().map(|it| &**it) {
+        let response = file::respond(folder, &mut request, &selected, context).await?;
+        selected.destination.response = Some(Box::new(response));
+    }
+    prepare(request, selected, admitted, context)
+}
+
+/// Turns the admitted request into the backend request.
+///
+/// Everything that depends on the client's request is computed before that request is changed, so
+/// that no variable reads what is meant for the backend.
+#[inline(always)]
+pub fn prepare<'a>(
+    request: ClientRequest<'a>,
+    selected: SelectedRoute,
+    admitted: AccessProof,
+    context: &mut RequestContext<'_>,
+) -> Result<BackendRequest<'a>, Box<Refusal>> {
+    let SelectedRoute { destination, rewritten, certificate, readings } = selected;
     let policy = &destination.route.policy;
 
     // `RequestRules` writes the fields of header rules, authentication and snippets. Most routes

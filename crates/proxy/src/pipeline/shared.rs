@@ -17,6 +17,7 @@ use crate::exchange::password_cache::PasswordCache;
 use crate::exchange::providers::IdentityProviders;
 use crate::exchange::spool::Spool;
 use crate::exchange::worker_state::WorkerState;
+use crate::files::Folders;
 use crate::upstream::Upstream;
 use crate::upstream::pool::PoolLimits;
 
@@ -36,6 +37,7 @@ pub struct Pipeline {
     /// Session renewals that are waiting for their identity provider.
     pub renewing: NamespacePool,
     pub spool: Arc<Spool>,
+    pub folders: Folders,
     /// The worker has a socket for HTTP/3.
     pub serves_http3: Cell<bool>,
     settings: RefCell<Rc<RequestSettings>>,
@@ -67,6 +69,7 @@ impl Pipeline {
             callbacks: NamespacePool::default(),
             renewing: NamespacePool::default(),
             spool,
+            folders: Folders::default(),
             serves_http3: Cell::default(),
             settings,
             waypoint_settings: RefCell::default(),

@@ -23,6 +23,7 @@ use super::throttle::Throttle;
 use super::upgraded::Upgraded;
 use crate::exchange::buffered::{Buffered, OpenFile};
 use crate::exchange::upload_body::UploadBody;
+use crate::files::body::FileBody;
 
 /// How many bytes of a discarded body are read, so that its connection can be reused.
 pub const MAX_DRAINED: usize = 64 << 10;
@@ -35,6 +36,7 @@ pub enum ResponseBody<B> {
     Full(Bytes),
     Http1(Box<Http1ResponseBody<B>>),
     Http2(Box<Http2ResponseBody<B>>),
+    File(Box<FileBody>),
     /// Read ahead of a slow client.
     Buffered(Box<Buffered<Self, UpstreamError>>),
     /// Limited by `limit-rate`.
@@ -64,12 +66,16 @@ impl<B: UploadBody> ResponseBody<B> {
             Self::Throttled(throttled) => throttled.0.drive_upload(cx),
             Self::Timed(timed) => timed.0.drive_upload(cx),
             Self::Substituted(substituted) => substituted.0.drive_upload(cx),
-            Self::Empty | Self::Full(_) | Self::Upgraded(_) => {}
+            Self::Empty | Self::Full(_) | Self::File(_) | Self::Upgraded(_) => {}
         }
     }
 
     /// Reads the body ahead of the client from now on.
     pub fn buffer(&mut self, open: Box<OpenFile>) {
+        // A file holds no backend up, and a copy of it would only fill the disk.
+        if matches!(self, Self::File(_)) {
+            return;
+        }
         let source = mem::replace(self, Self::Empty);
         *self = Self::Buffered(Box::new(Buffered::new(source, None, open)));
     }
@@ -133,7 +139,7 @@ impl<B: UploadBody> ResponseBody<B> {
                 return;
             }
             // These have no exchange left whose connection could be reused.
-            Self::Empty | Self::Full(_) | Self::Upgraded(_) => false,
+            Self::Empty | Self::Full(_) | Self::File(_) | Self::Upgraded(_) => false,
         };
 
         // Without an exchange, or with an incomplete request, there is no connection to save by
@@ -185,6 +191,9 @@ impl<B: UploadBody> Body for ResponseBody<B> {
             }
             Self::Http1(body) => body.poll_frame(cx),
             Self::Http2(body) => body.poll_frame(cx),
+            Self::File(file) => file.poll_data(cx).map_ok(Frame::data).map_err(|error| {
+                UpstreamError::new(FailureReason::BodyTruncated).caused_by(error)
+            }),
             Self::Buffered(buffered) => buffered.poll_frame(cx, |error| {
                 UpstreamError::new(FailureReason::BodyTruncated).caused_by(error)
             }),
@@ -226,6 +235,7 @@ impl<B: UploadBody> Body for ResponseBody<B> {
             Self::Full(data) => data.is_empty(),
             Self::Http1(body) => body.is_end_stream(),
             Self::Http2(body) => body.is_end_stream(),
+            Self::File(file) => file.left() == 0,
             Self::Buffered(buffered) => buffered.is_end_stream(),
             Self::Timed(timed) => timed.0.is_end_stream(),
             Self::Substituted(substituted) => substituted.1.is_end_stream(),
@@ -241,6 +251,7 @@ impl<B: UploadBody> Body for ResponseBody<B> {
             Self::Full(data) => SizeHint::with_exact(data.len() as u64),
             Self::Http1(body) => body.size_hint(),
             Self::Http2(body) => body.size_hint(),
+            Self::File(file) => SizeHint::with_exact(file.left()),
             Self::Buffered(buffered) => buffered.size_hint(),
             Self::Timed(timed) => timed.0.size_hint(),
             Self::Substituted(_) => SizeHint::default(),

@@ -243,6 +243,8 @@ pub struct Cluster {
     pub balancing: Balancing,
     /// `None` without active health checks.
     pub check: Option<Arc<HealthCheck>>,
+    /// The only endpoint is a folder.
+    pub is_folder: bool,
     /// Set if the only endpoint is a DNS name.
     resolution: Option<Arc<DnsState>>,
     tag: OnceLock<u32>,
@@ -325,6 +327,7 @@ impl Cluster {
         Self {
             key,
             resolution: is_named.then(Arc::default),
+            is_folder: matches!(&*endpoints, [only] if matches!(**only, Endpoint::Folder(_))),
             endpoints,
             with_terminating: None,
             unavailable,
@@ -566,6 +569,8 @@ pub enum Endpoint {
     Resolved(Arc<ResolvedAddress>),
     /// Absolute path of a Unix socket. Only the directory source produces these.
     Unix(Box<str>),
+    /// Absolute path of a folder whose files are served. Only the directory source produces these.
+    Folder(Box<str>),
 }
 
 impl Endpoint {
@@ -577,7 +582,7 @@ impl Endpoint {
             Self::Address(address) => *address,
             Self::Name { port, .. } => (Ipv4Addr::UNSPECIFIED, *port).into(),
             Self::Resolved(resolved) => (Ipv4Addr::UNSPECIFIED, resolved.address.port()).into(),
-            Self::Unix(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
+            Self::Unix(_) | Self::Folder(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
         }
     }
 
@@ -586,7 +591,7 @@ impl Endpoint {
         let both = match self {
             Self::Address(address) => [Some(*address), None],
             Self::Resolved(resolved) => [Some(resolved.address), resolved.fallback],
-            Self::Name { .. } | Self::Unix(_) => [None; 2],
+            Self::Name { .. } | Self::Unix(_) | Self::Folder(_) => [None; 2],
         };
         both.into_iter().flatten()
     }
@@ -618,7 +623,7 @@ impl Endpoint {
     #[must_use]
     pub fn of_operator(self) -> Self {
         match self {
-            Self::Address(_) | Self::Resolved(_) | Self::Unix(_) => self,
+            Self::Address(_) | Self::Resolved(_) | Self::Unix(_) | Self::Folder(_) => self,
             Self::Name { host, port } => Self::Name {
                 host: host.of_operator(),
                 port,
@@ -636,6 +641,7 @@ impl fmt::Display for Endpoint {
             Self::Resolved(resolved) if resolved.is_only => resolved.name().fmt(f),
             Self::Resolved(resolved) => resolved.address.fmt(f),
             Self::Unix(path) => write!(f, "unix:{path}"),
+            Self::Folder(path) => write!(f, "files:{path}"),
         }
     }
 }

@@ -50,6 +50,8 @@ pub struct EndpointHealth {
     /// The last request with `Expect` had to send its body without `100 Continue`, and none arrived
     /// later.
     pub ignores_expect: AtomicBool,
+    /// Why a folder cannot be served, worded to follow its path.
+    pub folder_fault: ArcSwapOption<String>,
     /// A new connection has closed without a response, and none has stayed open since.
     pub drops_connections: AtomicBool,
 }
@@ -61,6 +63,12 @@ pub struct HealthCheck {
     pub interval: Duration,
     /// The Service's port expects TLS. This counts only if no route decides it.
     pub tls: bool,
+}
+
+impl HealthCheck {
+    pub fn of_folder() -> Self {
+        Self { path: PathAndQuery::from_static("/"), interval: Duration::from_secs(2), tls: false }
+    }
 }
 
 /// What a health check that has failed was sent with, and its response.

@@ -1,5 +1,6 @@
 //! Route options, one per line. Annotations set them, and the request stages read them.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -113,6 +114,10 @@ options! {
         balance: LoadBalance = settings.load_balance,
         /// Replaces `Host` in requests to the `default-backend`.
         standby_host: Option<HeaderValue> = None,
+        /// The file that a folder serves in place of a missing one, as a path below the folder.
+        fallback_file: Option<Arc<Path>> = None,
+        /// Replaces `client-body-timeout`, if it is longer, while a client does not read a response.
+        download_pause: Duration = Duration::ZERO,
         /// Requests are in the access log.
         is_logged: bool = true,
     }

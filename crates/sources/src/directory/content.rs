@@ -1,5 +1,6 @@
 //! Decodes a file group into objects and diagnostics, without I/O.
 
+mod foreign;
 mod sites;
 
 use std::collections::{HashMap, HashSet};
@@ -60,6 +61,8 @@ pub struct DecodedFiles {
     /// Size of a manifest.
     pub bytes: usize,
     pub mentions_kind: bool,
+    /// Each document was plainly written for another program.
+    pub is_foreign: bool,
     pub is_deleted: bool,
     /// The text of a valid manifest, for the next generation. It is `None` if the manifest has only
     /// certificates, because those in use are passed on separately.
@@ -81,11 +84,20 @@ impl DecodedFiles {
         }
     }
 
-    /// Returns the content of a settings file or a kustomization.
+    /// Returns the content of a settings file, a kustomization or another program's file.
     pub fn not_a_manifest(unit: &FileGroup) -> Self {
-        let is_settings = SETTINGS_FILES.iter().any(|name| unit.path.ends_with(name));
+        let notice = if SETTINGS_FILES.iter().any(|name| unit.path.ends_with(name)) {
+            Some(settings_notice())
+        } else if is_kustomization(&unit.path) {
+            None
+        } else {
+            let message = "this is neither a manifest nor a site file: move it out of the folder, or \
+                           add the kind that it should have";
+            let warning = Diagnostic::general(Severity::Warning, "", Reason::NotAManifest, message);
+            Some(warning.with_effect(Effect::Ignored))
+        };
         Self {
-            diagnostics: Vec::from_iter(is_settings.then(settings_notice)),
+            diagnostics: Vec::from_iter(notice),
             ..Self::default()
         }
     }
@@ -120,6 +132,10 @@ impl DecodedFiles {
                 .map(|(it, digest)| (it.id(), *digest, None)),
         )
     }
+}
+
+pub fn is_kustomization(file: &Path) -> bool {
+    file.file_stem().is_some_and(|stem| stem == "kustomization")
 }
 
 fn settings_notice() -> Diagnostic {
@@ -329,6 +345,8 @@ fn decode_text(text: &str, hasher: &impl BuildHasher) -> DecodedFiles {
             .ok()
     };
     for (index, document) in documents_if(text, filter).enumerate() {
+        manifest.content.is_foreign =
+            (index == 0 || manifest.content.is_foreign) && foreign::is_foreign(&document);
         manifest.current.document = index;
         manifest.text = document.text;
         if let Some(mut entries) = entries::read(&document) {
@@ -358,6 +376,7 @@ fn decode_text(text: &str, hasher: &impl BuildHasher) -> DecodedFiles {
     for (line, refusal) in refused {
         manifest.reject_with(at_line(refusals::diagnostic(&refusal), line), line);
         manifest.content.refusals.push(refusal);
+        manifest.content.is_foreign = false;
     }
     manifest.into_content()
 }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 
 use crate::FileDiagnostics;
 
@@ -14,6 +14,17 @@ pub const MAX_PER_FILE: usize = 200;
 /// Creates an error about a file instead of an object.
 pub fn file_error(reason: Reason, message: String) -> Diagnostic {
     Diagnostic::general(Severity::Error, "", reason, message)
+}
+
+/// Warns that `other` has an equal definition of `object`. It is usually a backup, which keeps in
+/// service what the original has dropped.
+pub fn defined_again(object: ObjectRef, other: &Path) -> Diagnostic {
+    let message = format!(
+        "{} has the same definition, so deleting one of them has no effect: keep copies outside the \
+         folder",
+        other.display()
+    );
+    Diagnostic::new(Severity::Warning, object, "", Reason::Duplicate, message)
 }
 
 /// Collects diagnostics up to the limit and counts the rest.

@@ -22,6 +22,10 @@ pub const LAST_RETRY: Duration = Duration::from_secs(5);
 /// A file must be missing for this long to count as deleted, because editors often delete and
 /// re-create a file.
 const SETTLE: Duration = Duration::from_millis(100);
+/// After a manifest has disappeared, edits wait until none has changed for this long. A deployment
+/// may delete a file before it has written the one that replaces it.
+const QUIET: Duration = Duration::from_secs(2);
+const MAX_DEPLOYMENT: Duration = Duration::from_secs(30);
 /// Maximum time to wait until a writer closes a file.
 const WRITING: Duration = Duration::from_secs(2);
 /// The same for a manifest. Its first part can be valid, and lack the guards of the rest.
@@ -53,6 +57,20 @@ pub struct CheckSchedule {
     /// Files that are being written, with the time limit.
     writing: HashMap<PathBuf, Instant>,
     relist: Option<Instant>,
+    deployment: Option<Deployment>,
+}
+
+/// A series of edits that has started with the deletion of a manifest.
+#[derive(Clone, Copy)]
+struct Deployment {
+    started: Instant,
+    last_edit: Instant,
+}
+
+impl Deployment {
+    fn end(self) -> Instant {
+        (self.last_edit + QUIET).min(self.started + MAX_DEPLOYMENT)
+    }
 }
 
 impl CheckSchedule {
@@ -63,7 +81,30 @@ impl CheckSchedule {
             .chain(gone)
             .chain(self.writing.values().copied())
             .chain(self.relist)
+            .chain(self.deployment.map(Deployment::end))
             .min()
+    }
+
+    /// Records that a manifest has changed. If it `has_vanished`, edits start to wait.
+    pub fn note_edit(&mut self, has_vanished: bool, now: Instant) {
+        if let Some(deployment) = &mut self.deployment {
+            deployment.last_edit = now;
+        } else if has_vanished {
+            self.deployment = Some(Deployment { started: now, last_edit: now });
+        }
+    }
+
+    pub fn holds_edits(&self) -> bool {
+        self.deployment.is_some()
+    }
+
+    pub fn release_edits_if_due(&mut self, now: Instant) {
+        self.deployment.take_if(|deployment| deployment.end() <= now);
+    }
+
+    /// Returns the file groups that have been missing too briefly to count as deleted.
+    pub fn missing(&self) -> impl Iterator<Item = &Arc<RankedFileGroup>> {
+        self.gone.keys()
     }
 
     /// Returns the file groups that must be checked now.

@@ -459,6 +459,7 @@ impl Tree {
         }
         let due = self.schedule.due_units(now);
         self.check_all(&due, CheckReason::Touched, now);
+        self.schedule.release_edits_if_due(now);
         self.finish_pass(now);
     }
 

@@ -12,11 +12,13 @@ use portcullis_store::manifest::{ManifestDocument, with_written_scalars};
 use portcullis_store::near_misses::words::nearest;
 use portcullis_store::objects::Element;
 
-use super::SiteLocation;
+use super::{SiteLocation, SiteTarget, headers};
 
 /// The options that describe the target, like the flags of `portcullis proxy`.
-pub const TARGET_OPTIONS: [&str; 6] = [
+pub const TARGET_OPTIONS: [&str; 8] = [
     "to",
+    "files",
+    "fallback",
     "strip-prefix",
     "preserve-host",
     "target-ca",
@@ -174,7 +176,11 @@ impl<'a> SitesReader<'a> {
     /// Adds the entry for one site. Its value is either a target or a map of options.
     fn add_entry(&mut self, key: &str, value: &Element<'_>) {
         let line = self.line_of(key);
-        if is_option(key) || key == "sites" {
+        // `files` is also a plausible name for a machine.
+        let is_target = |text: String| SiteTarget::parse(&text).is_ok();
+        let is_host = nearest(key, ["files", "fallback"]).is_some()
+            && (matches!(value, Element::Map(_)) || scalars(key, value).is_some_and(is_target));
+        if is_option(key) && !is_host || key == "sites" {
             return self.reject("", line, Reason::UnknownField, misplaced(key));
         }
         let location = match SiteLocation::parse(key) {
@@ -261,7 +267,8 @@ fn misplaced(key: &str) -> String {
 }
 
 fn option_names() -> impl Iterator<Item = &'static str> {
-    TARGET_OPTIONS.into_iter().chain(rows().map(|row| row.name))
+    let own = TARGET_OPTIONS.into_iter().chain(headers::OPTIONS);
+    own.chain(rows().map(|row| row.name))
 }
 
 /// Returns whether `key` is an option, possibly misspelled, and not a host.
@@ -296,8 +303,12 @@ fn option_text(name: &str, value: &Element<'_>) -> Result<String, (Reason, Strin
             None => unknown(misplaced(name)),
         };
     }
-    if let Some(meant) = nearest(name, TARGET_OPTIONS).filter(|meant| *meant != name) {
+    let own = TARGET_OPTIONS.into_iter().chain(headers::OPTIONS);
+    if let Some(meant) = nearest(name, own).filter(|meant| *meant != name) {
         return unknown(format!("unknown option; did you mean {meant}?"));
+    }
+    if headers::OPTIONS.contains(&name) {
+        return header_lines(name, value).map_err(|message| (Reason::InvalidValue, message));
     }
 
     // A lost value must not remove an inherited guard.
@@ -323,6 +334,26 @@ fn option_text(name: &str, value: &Element<'_>) -> Result<String, (Reason, Strin
     } else {
         text
     })
+}
+
+/// Turns a map of headers into one line for each.
+fn header_lines(option: &str, value: &Element<'_>) -> Result<String, String> {
+    let lines = match value {
+        Element::Map(fields) if !fields.is_empty() => {
+            let mut lines = String::new();
+            for (name, value) in members(value) {
+                let Some(text) = scalars(name, value) else {
+                    return Err(format!("{} has no value; to remove the header, write \"\"", quoted(name)));
+                };
+                lines += &format!("{name}: {}\n", text.trim().replace(['\r', '\n'], " "));
+            }
+            lines
+        }
+        Element::String(lines) => lines.to_string(),
+        _ => return Err("expected a map such as { X-Robots-Tag: noindex }".into()),
+    };
+    headers::validate(option, &lines)?;
+    Ok(lines)
 }
 
 /// Joins the scalars in `value`. Returns `None` if it has anything else.

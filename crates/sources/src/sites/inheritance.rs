@@ -13,13 +13,15 @@ use portcullis_store::annotations::{Annotation, is_for_services, rows};
 use portcullis_store::batch::SiteLines;
 
 use super::entries::{SiteEntry, SiteMistake, SiteOptions, TARGET_OPTIONS};
-use super::{STANDBY, SiteLocation, SiteSpec, SiteTarget, TargetTls};
+use super::{STANDBY, SiteLocation, SiteSpec, SiteTarget, TargetTls, headers};
 
 /// The bytes that each path may inherit without counting towards [`MAX_INHERITED`].
 const FREELY_INHERITED: usize = 1 << 10;
 /// The limit for the inherited bytes of one host, and of one file. Each path gets its own copy.
 const MAX_INHERITED: usize = 4 << 20;
 const SNIPPET: &str = "configuration-snippet";
+/// Where a CA fetches the answers to its challenges.
+const CHALLENGES: &str = "/.well-known/acme-challenge";
 const DENYLIST: &str = "denylist-source-range";
 
 /// The options that turn a guard on, each with the start of the names of its other options.
@@ -65,6 +67,8 @@ const NOT_INHERITED: [&str; 9] = [
 pub struct ResolvedSite {
     pub site: SiteSpec,
     pub lines: SiteLines,
+    /// The indexes of other files that have the same entry.
+    pub copies: Vec<usize>,
 }
 
 /// Applies inheritance to the entries of all `files`, and lets sites with the same host and targets
@@ -75,10 +79,13 @@ pub fn resolve(
     mut visit: impl FnMut(usize, Result<ResolvedSite, SiteMistake>),
 ) {
     let mut by_location = BTreeMap::new();
+    let mut copies = BTreeMap::<_, Vec<_>>::new();
     for (file, (_, entries)) in files.iter().enumerate() {
         for entry in *entries {
             let (other, first) = *by_location.entry(&entry.location).or_insert((file, entry));
-            if !first.texts().eq(entry.texts()) {
+            if first.texts().eq(entry.texts()) && other != file {
+                copies.entry(&entry.location).or_default().push(file);
+            } else if !first.texts().eq(entry.texts()) {
                 let place = match other == file {
                     true => format!("line {}", first.line),
                     false => files[other].0.display().to_string(),
@@ -113,7 +120,11 @@ pub fn resolve(
                 break;
             }
 
-            let whole = inherit(entry, parent);
+            let mut whole = inherit(entry, parent);
+            if let Err(mistake) = locate_folder(&mut whole, entry, files[file].0) {
+                visit(file, Err(mistake));
+                continue;
+            }
             match site(&whole) {
                 Ok(mut site) => {
                     let first = *services
@@ -126,7 +137,8 @@ pub fn resolve(
                     }
                     site.shares_service_of = (*first != entry.location).then(|| first.clone());
                     let lines = lines(&whole, entry, is_one_file);
-                    visit(file, Ok(ResolvedSite { site, lines }));
+                    let copies = copies.remove(&entry.location).unwrap_or_default();
+                    visit(file, Ok(ResolvedSite { site, lines, copies }));
                 }
                 // An inherited mistake is reported only at the entry that has it.
                 Err(mistake) if mistake.option.is_empty() || entry.has(&mistake.option) => {
@@ -137,6 +149,17 @@ pub fn resolve(
             resolved.insert(entry.location.clone(), whole);
         }
     }
+}
+
+/// Makes the `files` of `entry` absolute in `whole`, because a path in another file can inherit it.
+fn locate_folder(whole: &mut SiteEntry, entry: &SiteEntry, file: &Path) -> Result<(), SiteMistake> {
+    let (Some(text), Some(value)) = (entry.text("files"), whole.options.get_mut("files")) else {
+        return Ok(());
+    };
+    let target = SiteTarget::folder(text, file.parent().unwrap_or(file));
+    let target = target.map_err(|message| entry.mistake("files", Reason::InvalidValue, message))?;
+    value.text = target.as_folder().unwrap_or(file).to_string_lossy().into();
+    Ok(())
 }
 
 /// Fails if `entry` contradicts the options of `owner`, the earlier site whose Service it shares.
@@ -174,6 +197,10 @@ fn lines(whole: &SiteEntry, own: &SiteEntry, is_one_file: bool) -> SiteLines {
 impl SiteEntry {
     fn has(&self, option: &str) -> bool {
         self.options.contains_key(option)
+    }
+
+    fn has_target(&self) -> bool {
+        self.has("to") || self.has("files")
     }
 
     /// Returns the value of an option, unless it is empty.
@@ -216,6 +243,12 @@ fn inherit(entry: &SiteEntry, parent: Option<&SiteEntry>) -> SiteEntry {
         !guards.iter().any(is_unset) || guards.iter().any(|it| *it != "auth-type" && is_kept(it))
     });
 
+    for name in headers::OPTIONS {
+        if let (Some(lines), Some(outer)) = (own.get_mut(name), inherited.get(name)) {
+            lines.text = format!("{}\n{}", outer.text, lines.text).into();
+        }
+    }
+
     // Refusals add up, so these two options extend the inherited value instead of replacing it.
     if let (Some(snippet), Some(outer)) = (own.get_mut(SNIPPET), inherited.get(SNIPPET)) {
         snippet.text = with_inherited_guards(&snippet.text, &outer.text).into();
@@ -248,11 +281,16 @@ fn inherit(entry: &SiteEntry, parent: Option<&SiteEntry>) -> SiteEntry {
 
 /// Returns the options of `parent` that `entry` starts with.
 fn passed_on(parent: &SiteEntry, entry: &SiteEntry) -> SiteOptions {
+    // A CA has no password, and its addresses are not published.
+    if entry.location.prefix == CHALLENGES && entry.has_target() {
+        return SiteOptions::new();
+    }
+
     // A fixed 4xx response is a guard. On a whole host, it is only the answer for paths without a
     // target of their own.
     let status = parent.text("fixed-response-status").unwrap_or_default();
     let is_covered = !parent.location.prefix.is_empty()
-        || !entry.has("to")
+        || !entry.has_target()
         || entry.has("fixed-response-status");
     let has_own_response = RESPONSES
         .iter()
@@ -263,8 +301,8 @@ fn passed_on(parent: &SiteEntry, entry: &SiteEntry) -> SiteOptions {
     options.retain(|name, value| match &**name {
         name if name.starts_with("fixed-response-") => denies,
         // Options for a target, such as its CA, do not apply to a different target.
-        name if TARGET_OPTIONS.contains(&name) || is_for_services(name) => !entry.has("to"),
-        STANDBY if SiteTarget::parse(&value.text).is_ok() => !entry.has("to"),
+        name if TARGET_OPTIONS.contains(&name) || is_for_services(name) => !entry.has_target(),
+        STANDBY if SiteTarget::parse(&value.text).is_ok() => !entry.has_target(),
         name => !NOT_INHERITED.contains(&name) && !RESPONSES.contains(&name),
     });
     options
@@ -351,15 +389,28 @@ fn is_refusal(directive: &Directive) -> bool {
 fn site(entry: &SiteEntry) -> Result<SiteSpec, SiteMistake> {
     let not_a_switch = |name| entry.mistake(name, Reason::WrongType, "expected true or false");
 
-    let targets = match entry.text("to") {
-        Some(text) => targets(text).map_err(|it| entry.mistake("to", Reason::InvalidValue, it))?,
+    let targets = match (entry.text("to"), entry.text("files")) {
+        (Some(_), Some(_)) => {
+            let message = "a site has either to or files: give one of them a path of its own";
+            return Err(entry.mistake("files", Reason::InvalidValue, message));
+        }
+        (Some(text), None) => targets(text).map_err(|it| entry.mistake("to", Reason::InvalidValue, it))?,
+        (None, Some(folder)) => {
+            let target = SiteTarget::folder(folder, Path::new("/"));
+            vec![target.map_err(|it| entry.mistake("files", Reason::InvalidValue, it))?]
+        }
         // An option such as a redirect produces the response itself, and needs no target.
-        None if RESPONSES.iter().any(|name| entry.text(name).is_some()) => Vec::new(),
-        None => {
-            let message = "the site has no target: add one, as in to: 3000";
+        (None, None) if RESPONSES.iter().any(|name| entry.text(name).is_some()) => Vec::new(),
+        (None, None) => {
+            let advice = if entry.has("root") { "for a folder, write files instead of root" } else if entry.has("redirect") { "write permanent-redirect instead of redirect" } else { "add one, as in to: 3000 or files: ../public" };
+            let message = format!("the site has no target: {advice}");
             return Err(entry.mistake("", Reason::MissingField, message));
         }
     };
+    if entry.text("fallback").is_some() && entry.text("files").is_none() {
+        let message = "the option requires files; for a second server, write default-backend";
+        return Err(entry.mistake("fallback", Reason::InvalidValue, message));
+    }
 
     // These options show that the operator expects TLS. Without an `https://` target, ignoring them
     // would send requests unencrypted.
@@ -396,6 +447,19 @@ fn site(entry: &SiteEntry) -> Result<SiteSpec, SiteMistake> {
         annotations
             .entry("auth-type".into())
             .or_insert("basic".into());
+    }
+
+    if let Some(file) = entry.text("fallback") {
+        annotations.insert("fallback-file".into(), file.into());
+    }
+
+    let protocol = entry.text("backend-protocol").unwrap_or_default();
+    let is_grpc = protocol.to_ascii_uppercase().starts_with("GRPC");
+    for name in headers::OPTIONS {
+        if let Some(lines) = annotations.remove(name) {
+            let snippet = annotations.entry(SNIPPET.into()).or_default();
+            *snippet += &format!("\n{}", headers::directives(name, &lines, is_grpc));
+        }
     }
 
     let preserve_host = entry.text("preserve-host").unwrap_or("false").parse();

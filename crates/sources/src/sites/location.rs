@@ -69,6 +69,9 @@ fn split(text: &str) -> (&str, &str) {
 }
 
 fn parse_host(text: &str) -> Result<HostPattern, String> {
+    if text == "*" {
+        return Ok(HostPattern::Any);
+    }
     if text.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err("expected a name such as app.localhost, followed by its target".into());
     }

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use http::Uri;
 use portcullis_base::document::Element;
 use portcullis_base::names::HostName;
 use portcullis_base::names::domains::is_within;
-use portcullis_base::names::socket::socket_path;
+use portcullis_base::names::socket::{folder_path, socket_path};
 
 use super::metadata;
 
@@ -22,8 +22,8 @@ pub struct SiteTarget {
     /// The host ends with a dot, so no search domain applies to it.
     is_absolute: bool,
     pub port: u16,
-    /// The path of a Unix socket, which replaces host and port.
-    socket: Option<String>,
+    /// A Unix socket or a folder, as `unix:/path` or `files:/path`. It replaces host and port.
+    path: Option<String>,
 }
 
 /// How `https://` targets are addressed and verified.
@@ -48,25 +48,45 @@ impl SiteTarget {
             return Ok(Self::parse_url(text)?);
         };
         Ok(Self {
-            socket: Some(path.map_err(|error| error.to_string())?.to_owned()),
+            path: Some(format!("unix:{}", path.map_err(|error| error.to_string())?)),
             ..Self::parse_url("80")?
         })
+    }
+
+    /// Returns the target that serves the files in `folder`. A relative one starts at `base`.
+    ///
+    /// # Errors
+    /// The message says what to write instead.
+    pub fn folder(folder: &str, base: &Path) -> Result<Self, String> {
+        if folder.starts_with('~') || folder.contains(char::is_control) {
+            return Err("expected one folder, without ~, such as ../public or /srv/www".into());
+        }
+        // `..` stays, because it may follow a link.
+        let path = std::path::absolute(base.join(folder)).map_err(|error| error.to_string())?;
+        let path = PathBuf::from_iter(path.components());
+        let path = path.to_str().ok_or("the folder's path is not UTF-8: rename it")?;
+        Ok(Self { path: Some(format!("files:{path}")), ..Self::parse_url("80")? })
+    }
+
+    /// Whether `text` names a folder. A bare word only does if it exists, and if it cannot be a port
+    /// or `HOST:PORT`, whatever folders the working directory has.
+    pub fn is_folder_name(text: &str) -> bool {
+        text.starts_with(['.', '/'])
+            || (!text.contains(':') && text.parse::<u32>().is_err() && Path::new(text).is_dir())
+    }
+
+    pub fn as_folder(&self) -> Option<&Path> {
+        folder_path(self.path.as_ref()?).map(Path::new)
     }
 
     /// Parses a target that is not a socket.
     fn parse_url(text: &str) -> Result<Self, &'static str> {
         const EXPECTED: &str =
             "expected a port from 1 to 65535, HOST:PORT, an http:// or https:// URL, or unix:/PATH";
-        // Users who expect a file server name a folder. A bare word only counts as one if it
-        // exists, and if it cannot be a port or `HOST:PORT`, whatever folders the working directory
-        // has.
-        if text.starts_with(['.', '/'])
-            || (!text.contains(':') && text.parse::<u32>().is_err() && Path::new(text).is_dir())
-        {
+        if Self::is_folder_name(text) {
             return Err(
-                "expected a port or a URL, not a path. For a socket, write unix:/PATH. Portcullis \
-                 is no file server: start one, such as python3 -m http.server 3000, and name its \
-                 port",
+                "expected a port or a URL, not a path. For a folder, write { files: FOLDER }, and for \
+                 a socket, unix:/PATH",
             );
         }
 
@@ -115,7 +135,7 @@ impl SiteTarget {
             host: HostName::new(host).map_err(|_| EXPECTED)?,
             is_absolute: host.ends_with('.'),
             port,
-            socket: None,
+            path: None,
         })
     }
 
@@ -125,31 +145,31 @@ impl SiteTarget {
 
     pub fn is_local(&self) -> bool {
         let is_own = |address: IpAddr| address.is_loopback() || address.is_unspecified();
-        self.socket.is_none()
+        self.path.is_none()
             && (is_within(self.bare_host(), "localhost")
                 || self.bare_host().parse().is_ok_and(is_own))
     }
 
     fn external_name(&self) -> String {
-        match &self.socket {
-            Some(_) => self.url(),
+        match &self.path {
+            Some(path) => path.clone(),
             None if self.is_absolute => format!("{}.", self.bare_host()),
             None => self.bare_host().to_owned(),
         }
     }
 
-    /// Returns the IP address, or `None` for a socket and for any name except `localhost`.
+    /// Returns the IP address, or `None` for a path and for any name except `localhost`.
     pub(super) fn address(&self) -> Option<IpAddr> {
         match self.bare_host() {
-            _ if self.socket.is_some() => None,
+            _ if self.path.is_some() => None,
             "localhost" => Some(Ipv4Addr::LOCALHOST.into()),
             host => host.parse().ok(),
         }
     }
 
     pub fn url(&self) -> String {
-        if let Some(path) = &self.socket {
-            return format!("unix:{path}");
+        if let Some(path) = &self.path {
+            return path.clone();
         }
         format!(
             "{}://{}:{}",

@@ -163,6 +163,10 @@ pub const ROWS: &[Annotation] = annotations! {
     /// Timeout for pauses while sending a request to an endpoint, in seconds.
     "proxy-send-timeout": SECONDS => |stated, time| stated.route.policy.send_timeout = Some(time),
         Ignored, "the `proxy-send-timeout` setting", "3600";
+    /// How long a client can pause a download, in seconds, if that is longer than the
+    /// `client-body-timeout` setting. A paused download keeps its connection to the endpoint.
+    "send-timeout": SECONDS => |stated, time| stated.route.policy.download_pause = Some(time),
+        Ignored, "the `client-body-timeout` setting", "3600";
     /// When to retry a request on another endpoint: `error`, `timeout`,
     /// `http_500`, `http_502`, `http_503`, `http_504`, `http_403`, `http_404`, `http_429`,
     /// `non_idempotent` or `off`. A request isn't retried once more than 64 KiB of its body has

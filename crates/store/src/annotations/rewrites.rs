@@ -1,5 +1,6 @@
 //! Path matching, rewriting and host aliases.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::quoted;
@@ -67,6 +68,16 @@ const HOST: ValueReader<VirtualHost> = ValueReader {
                 value.variables,
             )?)),
         }
+    },
+};
+
+const FILE: ValueReader<Arc<Path>> = ValueReader {
+    expects: "the path of a file below the folder, such as `/index.html`",
+    read: |value| {
+        let path = value.text.trim_start_matches("./").trim_start_matches('/');
+        let is_name = |name: &str| !name.is_empty() && !name.starts_with('.');
+        let is_valid = path.split('/').all(is_name) && !path.contains(char::is_control);
+        is_valid.then(|| Path::new(path).into()).ok_or(InvalidValue::Value)
     },
 };
 
@@ -160,6 +171,10 @@ pub const ROWS: &[Annotation] = annotations! {
     /// the object must start with it. `rewrite-target` takes precedence.
     "strip-prefix": PREFIX => |stated, change| stated.route.rewriting.path = Some(change),
         OnInvalid::Closes, "none", "/shop";
+    /// The file that a [folder](static-files.md) serves in place of a missing one, for a single-page
+    /// app. In a site file, the option is `fallback`.
+    "fallback-file": FILE => |stated, file| stated.route.policy.fallback_file = Some(Some(file)),
+        Ignored, "404", "/index.html";
     /// Sets the `X-Forwarded-Prefix` header for the backend. `$1` to `$9` are the path's capture
     /// groups.
     "x-forwarded-prefix": TEMPLATE => |stated, prefix| stated.route.rewriting.prefix = Some(Arc::new(prefix)),

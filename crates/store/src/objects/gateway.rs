@@ -435,6 +435,7 @@ fn decode_listeners(
 
     let mut listeners = Vec::new();
     let mut names = BTreeSet::new();
+    let mut places = ahash::HashSet::default();
     for item in list.items(diagnostics) {
         let start = diagnostics.mark();
         // Without a valid name, port, protocol and hostname, it is unknown which requests should
@@ -444,9 +445,19 @@ fn decode_listeners(
             diagnostics.set_effect_since(start, Effect::Ignored);
             continue;
         };
-        if !names.insert(listener.name.clone()) {
-            let message = "another listener has the same name: rename this one";
-            diagnostics.error(&item, Reason::InvalidName, message);
+        // An API server refuses both kinds of twins, so only a folder can have them.
+        let place = ["port", "protocol", "hostname"].map(|key| item.element().get(key));
+        let twin = if !names.insert(listener.name.clone()) {
+            Some((Reason::InvalidName, "another listener has the same name: rename this one"))
+        } else if !places.insert(place) {
+            let message = "another listener has the same port, protocol and hostname: give this one a \
+                           hostname, or add its certificateRefs to the other";
+            Some((Reason::Duplicate, message))
+        } else {
+            None
+        };
+        if let Some((reason, message)) = twin {
+            diagnostics.error(&item, reason, message);
             diagnostics.set_effect_since(start, Effect::Ignored);
             continue;
         }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use portcullis_base::diagnostics::Reason;
 use portcullis_base::names::host_for_lookup;
-use portcullis_base::names::socket::socket_path;
+use portcullis_base::names::socket::{folder_path, socket_path};
 
 use super::field::quoted;
 use super::ingress::decode_port_ref;
@@ -147,12 +147,15 @@ fn decode_external(service: &Field<'_>) -> Vec<IpAddr> {
     external
 }
 
-/// Decodes `spec.externalName`: a host name, an IP address or `unix:PATH`.
+/// Decodes `spec.externalName`: a host name, an IP address, `unix:PATH` or `files:PATH`.
 fn decode_external_name(spec: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
     let missing = "a Service of type ExternalName requires spec.externalName";
     let field = spec.require("externalName", missing, diagnostics)?;
     let name = field.text(diagnostics)?;
 
+    if folder_path(name).is_some() {
+        return Some(name.to_owned());
+    }
     if let Some(path) = socket_path(name) {
         if let Err(error) = path {
             let message = format!("{}: {error}", quoted(name));

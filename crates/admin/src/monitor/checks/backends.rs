@@ -187,6 +187,20 @@ impl HostChecks<'_> {
             };
         };
         let service = &cluster.key.service;
+        if let Endpoint::Folder(path) = endpoint {
+            let fault = cluster.health(0)?.folder_fault.load_full()?;
+            return Some(ServingProblem {
+                state: ServingState::Fails,
+                reason: Reason::FolderUnusable,
+                symptom: "503 response",
+                object: Some(ObjectRef::new(Kind::Service, service)),
+                message: format!("The folder {path} {fault}."),
+                repair: Repairs::unreadable(path),
+                since: failure.since,
+                port: None,
+            });
+        }
+
         let all = cluster.endpoints.len();
         let fault = match failure.kind {
             // UDP has no connections, so this failure means that the endpoint has refused a

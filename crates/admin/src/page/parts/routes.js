@@ -29,6 +29,8 @@ function routeItem(route, index, all) {
   const canary = route.canary && ["canary", selectors.length > 0 && ` (also by ${selectors.join(" or ")})`];
   const notes = commas([
     owner,
+    route.file && `${route.file}:${route.line}`,
+    route.standby && `standby ${route.standby}`,
     canary,
     route.relayed ? "relayed TLS" : route.protocol !== "HTTP/1.1" && route.protocol,
   ]);

@@ -79,7 +79,7 @@ fn own_port(endpoint: &Endpoint, settings: &Settings) -> Option<&'static str> {
         Endpoint::Name { host, .. } => {
             &**host == "localhost" && (own.is_unspecified() || own.is_loopback())
         }
-        Endpoint::Resolved(_) | Endpoint::Unix(_) => false,
+        Endpoint::Resolved(_) | Endpoint::Unix(_) | Endpoint::Folder(_) => false,
     };
     settings
         .bind_address

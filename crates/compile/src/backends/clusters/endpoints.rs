@@ -103,7 +103,7 @@ fn external_endpoint(
     settings: &Settings,
 ) -> Result<Endpoint, BackendProblem> {
     let error = match external_names::endpoint(target, port.number_of_external_name(), settings) {
-        Ok(Endpoint::Unix(_)) if protocol == PortProtocol::Udp => {
+        Ok(Endpoint::Unix(_) | Endpoint::Folder(_)) if protocol == PortProtocol::Udp => {
             ExternalNameError::SocketForDatagrams
         }
         Ok(endpoint) => return Ok(endpoint),

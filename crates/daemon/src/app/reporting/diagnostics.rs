@@ -13,6 +13,7 @@ use portcullis_base::fair_queue::in_turns;
 use portcullis_base::names::kind::Kind;
 use portcullis_compile::report::{CompileReport, ReportSubject};
 use portcullis_sources::origins::FileOrigins;
+use portcullis_store::batch::SitePlaces;
 use portcullis_sources::{Batch, FileDiagnostics, ObjectDiagnostics};
 use portcullis_store::manifest::has_manifest_extension;
 use portcullis_telemetry::logging::{IN_BULK, MAX_IN_BULK};
@@ -48,6 +49,10 @@ pub(crate) struct MergedDiagnostics {
 impl MergedDiagnostics {
     pub fn all(&self) -> &DiagnosticSet {
         &self.all
+    }
+
+    pub fn site_places(&self) -> SitePlaces {
+        self.origins.places.clone()
     }
 
     /// Adds the path of the file that contains the diagnostic's object.

@@ -106,6 +106,7 @@ impl Control {
             providers: Some(self.workers.providers.clone()),
             limit_sharing: Some(self.workers.limit_sharing.status.clone()),
             sources: self.inputs.sources.status(self.settings.source.as_str()),
+            sites: self.reporting.diagnostics.site_places(),
             wrong_clock: self
                 .reporting
                 .wrong_clock

@@ -408,6 +408,7 @@ impl<B: DownloadBody> ResponseWriter<'_, B> {
         self.connection.response_progress();
         self.connection.size_queues();
         self.body.drive_upload(cx);
+        self.stall.allow(self.body.pause_limit());
         ready!(
             self.stall
                 .poll(cx, self.deadlines, || self.connection.progress())

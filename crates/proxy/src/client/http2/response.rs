@@ -141,6 +141,7 @@ impl<'a, B: DownloadBody, R: ResponseStream> ResponseSender<'a, B, R> {
     }
 
     fn poll_stalled(&mut self, cx: &mut Context<'_>) -> Poll<SendResult<(), B>> {
+        self.stall.allow(self.body.pause_limit());
         ready!(
             self.stall
                 .poll(cx, self.deadlines, || self.response.progress())

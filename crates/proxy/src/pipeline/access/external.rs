@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use http::header::{
     CONTENT_LENGTH, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, IF_UNMODIFIED_SINCE,
-    RANGE, SET_COOKIE, WWW_AUTHENTICATE,
+    LOCATION, RANGE, SET_COOKIE, WWW_AUTHENTICATE,
 };
 use http::{HeaderName, HeaderValue, StatusCode, Uri};
 use portcullis_base::fields::{FieldValue, Fields};
@@ -114,7 +114,8 @@ pub async fn check(
     );
 
     let values = scripted::values(context.scripted.as_deref(), request, Some(&matched.route));
-    to_outcome(&response, auth, &values)
+    let is_nginx = request.visitor().settings.settings.is_nginx();
+    to_outcome(&response, auth, &values, is_nginx)
 }
 
 /// Plans the service's `Set-Cookie` lines for the response, after any from the Gateway's service.
@@ -138,14 +139,22 @@ fn lines(headers: &Fields, name: &HeaderName) -> impl Iterator<Item = HeaderValu
 }
 
 /// Converts the service's response to an outcome. As with nginx's `auth_request`, only 2xx, 401 and
-/// 403 are decisions.
+/// 403 are decisions. Unless `is_nginx`, a redirect leads the visitor to a login.
 #[inline]
 fn to_outcome(
     AuthServiceResponse { status, headers }: &AuthServiceResponse,
     auth: &ExternalAuth,
     values: &RequestValues<'_>,
+    is_nginx: bool,
 ) -> RuleOutcome {
     match *status {
+        status if status.is_redirection() && !is_nginx && headers.contains(LOCATION) => {
+            RuleOutcome::Challenge(AuthChallenge {
+                sign_in: lines(headers, &LOCATION).next(),
+                sign_in_status: Some(status),
+                ..AuthChallenge::default()
+            })
+        }
         status if status.is_success() => {
             let names = auth.response_fields.iter();
             let fields =
@@ -497,6 +506,8 @@ fn fields_for(
     }
 
     let text = |text: &str| HeaderValue::from_bytes(text.as_bytes()).ok();
+    let is_nginx = request.visitor().settings.settings.is_nginx();
+    let unless_nginx = |value: &str| text(value).filter(|_| !is_nginx);
     let scheme = if values.https { "https" } else { "http" };
     let return_to = auth
         .request_redirect
@@ -515,10 +526,10 @@ fn fields_for(
             return_to.or_else(|| text(values.target)),
         ),
         ("x-sent-from", text(SENDER)),
-        // Services that also work behind other gateways decide by these fields, so the client must
-        // not supply them.
-        ("x-forwarded-uri", None),
-        ("x-forwarded-method", None),
+        // Services that were written for Caddy and Traefik decide by these fields, so the client
+        // must never supply them.
+        ("x-forwarded-uri", unless_nginx(values.target)),
+        ("x-forwarded-method", unless_nginx(values.method.as_str())),
     ] {
         writer.set(&HeaderName::from_static(name), value);
     }

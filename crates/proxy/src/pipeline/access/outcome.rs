@@ -37,6 +37,8 @@ pub struct AuthChallenge {
     pub lines: Vec<HeaderValue>,
     /// The login page.
     pub sign_in: Option<HeaderValue>,
+    /// The status of the redirect to that page, if an authentication service has chosen it.
+    pub sign_in_status: Option<StatusCode>,
     /// The cookies to set with the redirect to that page.
     pub cookies: Option<SetCookies>,
     /// The reason for the log, if there is a better one than `Unauthorized`.
@@ -50,7 +52,7 @@ impl AuthChallenge {
     /// redirect.
     pub fn into_refusal(self, grpc: Option<&HeaderValue>) -> Box<Refusal> {
         if let (Some(page), None) = (self.sign_in, grpc) {
-            let mut redirect = responses::redirect(StatusCode::FOUND, page);
+            let mut redirect = responses::redirect(self.sign_in_status.unwrap_or(StatusCode::FOUND), page);
             if let Some(cookies) = self.cookies {
                 redirect = responses::with_cookies(redirect, cookies);
             }
@@ -74,6 +76,7 @@ impl AuthChallenge {
         self.lines.extend(next.lines);
         if next.sign_in.is_some() {
             self.sign_in = next.sign_in;
+            self.sign_in_status = next.sign_in_status;
             self.cookies = next.cookies;
         }
         // A wrong password also counts as rejected credentials, although only the log says so.

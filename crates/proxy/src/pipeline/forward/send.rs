@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::task::Poll;
 
 use portcullis_base::message::{Request, Response};
-use portcullis_snapshot::backends::clusters::Endpoint;
+use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
 use portcullis_snapshot::mesh::edge::BackendLink;
 
 use super::mesh_request::{self, verify_and_describe};
@@ -113,4 +113,17 @@ pub async fn send(
         forward.as_mut().poll(cx)
     })
     .await
+}
+
+/// Counts an open file like a connection to a backend, and names its folder in the log.
+#[inline(never)]
+pub fn admit_to_folder(
+    connection: &ClientConnection,
+    guard: &ExchangeGuard,
+    cluster: &Cluster,
+) -> Result<(), UpstreamError> {
+    for folder in &cluster.endpoints {
+        admit(&connection.pipeline.worker, guard, cluster, BackendLink::Direct, folder)?;
+    }
+    Ok(())
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use http::header::SET_COOKIE;
 use http::{HeaderName, HeaderValue};
 use portcullis_base::fields::{FieldValue, Fields};
+use portcullis_base::message::Response;
 use portcullis_settings::choices::LoadBalance;
 use portcullis_snapshot::backends::affinity::SessionHeader;
 use portcullis_snapshot::backends::clusters::{Cluster, RouteClusters, hash, ring};
@@ -19,6 +20,7 @@ use super::affinity::AffinitySession;
 use super::balancing::LoadPreference;
 use super::canary;
 use super::rewrite::{self, Rewritten};
+use crate::client::body::RequestBody;
 use crate::exchange::handles::{Handle, Handles};
 use crate::exchange::record::RequestRecord;
 use crate::pipeline::access::may_seek_approval;
@@ -28,6 +30,7 @@ use crate::pipeline::refusal::Refusal;
 use crate::pipeline::scripted::{self, SnippetState};
 use crate::pipeline::weighted;
 use crate::upstream::SelectedBackend;
+use crate::upstream::body::ResponseBody;
 use crate::upstream::choice::Preference;
 
 /// The backend of a request, and how one of its endpoints is selected.
@@ -36,6 +39,8 @@ pub struct RequestDestination {
     pub cluster: Handle<Cluster>,
     /// Takes the request if `cluster` fails before it responds.
     pub standby: Option<Arc<Cluster>>,
+    /// Set if `cluster` is a folder, which has responded already.
+    pub response: Option<Box<Response<ResponseBody<RequestBody>>>>,
     /// Set if the route has session affinity.
     pub session: Option<Box<AffinitySession>>,
     /// Set if `upstream-hash-by` selects the endpoint.
@@ -307,6 +312,7 @@ pub fn choose(
         route,
         cluster,
         standby,
+        response: None,
         session: None,
         hash: None,
         by_load: None,
@@ -400,7 +406,7 @@ fn find_cluster<'s>(
             record.count_standby(route);
             return Ok(fallback);
         }
-        *standby = (route.fails_over() && fallback.is_usable()).then(|| fallback.clone());
+        *standby = (route.fails_over() && fallback.is_usable() && !fallback.is_folder).then(|| fallback.clone());
     }
     own.ok_or_else(|| Refusal::new(Reason::NoBackend, "the backend Service is not known yet"))
 }

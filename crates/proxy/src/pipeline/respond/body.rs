@@ -4,6 +4,7 @@
 use std::mem;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
@@ -226,6 +227,11 @@ impl DownloadBody for RecordedBody {
         if let Some(recorded) = self.logged() {
             recorded.body.drive_upload(cx);
         }
+    }
+
+    fn pause_limit(&mut self) -> Duration {
+        let route = self.logged().and_then(|it| it.record.route.as_ref());
+        route.map_or(Duration::ZERO, |route| route.policy.download_pause)
     }
 
     fn set_queued(&mut self) {

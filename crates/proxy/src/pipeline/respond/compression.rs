@@ -1,6 +1,6 @@
 //! Compresses response bodies (RFC 9110, section 8.4), like the gzip and brotli modules of nginx.
 
-mod accepted;
+pub mod accepted;
 pub mod encoder;
 
 use std::borrow::Cow;

@@ -9,6 +9,7 @@
 
 mod combined;
 mod free_paths;
+pub mod own_paths;
 pub(super) mod rules;
 
 use std::mem::take;

@@ -9,7 +9,7 @@ use portcullis_base::text;
 use portcullis_store::objects::{Element, Kind, ObjectName, is_subdomain};
 
 use super::{DecodedFiles, ManifestDecoder};
-use crate::directory::diagnostics::file_error;
+use crate::directory::diagnostics::{defined_again, file_error};
 use crate::origins::at_line;
 use crate::sites::SiteNaming;
 use crate::sites::entries::{SiteEntry, SiteMistake};
@@ -34,6 +34,11 @@ pub fn expand_sites(
             decoder.decode(resolved.lines.entry, &object, None, 0);
         }
         let name = ObjectName::new("default", SiteNaming::OfSites.of(&resolved.site.location));
+        for copy in resolved.copies {
+            let object = ObjectRef::new(Kind::Ingress, &name);
+            let warning = defined_again(object, files[copy].0);
+            decoder.diagnostics.push(at_line(warning, resolved.lines.entry));
+        }
         decoder.content.site_lines.push((name, resolved.lines));
     });
     decoders

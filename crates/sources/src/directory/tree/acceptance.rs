@@ -35,7 +35,14 @@ impl Tree {
                 && !self.waiting.values().any(DecodedFiles::is_refused)
                 && !findings.values().any(DecodedFiles::is_refused);
 
-            if is_valid {
+            let is_deploying = self.schedule.holds_edits()
+                || self.schedule.missing().any(|place| self.has_configuration(place));
+            if is_valid && is_deploying {
+                self.apply_data(&conflicts);
+                self.save();
+                self.is_unsettled = true;
+                return;
+            } else if is_valid {
                 self.accept(findings);
             } else if self.schedule.has_missing_manifest()
                 || !has_all_sites && self.schedule.has_open_manifest()
@@ -255,7 +262,7 @@ impl Tree {
             // A password file cannot have moved into another file, so even its deletion applies.
             if place.unit.password_file().is_none() {
                 self.apply_some(place, content, &data);
-            } else if data.len() == content.objects.len() {
+            } else if data.len() == content.objects.len() || self.displace_copies(place) {
                 passwords.push(place.clone());
             }
         }
@@ -266,6 +273,23 @@ impl Tree {
             .collect();
         self.waiting = waiting;
         self.commit(passwords);
+    }
+
+    /// Withdraws the equal copies of a password file that is in use and has been edited, so that they
+    /// keep no removed user in. Returns `false` if the file is not in use.
+    fn displace_copies(&mut self, place: &Arc<RankedFileGroup>) -> bool {
+        let Some((id, _)) = self.units.get(place).and_then(|it| it.objects.first().cloned()) else {
+            return false;
+        };
+        for (copy, _) in self.objects.all(&id).to_vec() {
+            if copy != *place && copy.unit.password_file().is_some() {
+                self.objects.remove(&id, &copy);
+                let known = self.units.entry(copy.clone()).or_default();
+                (known.text, known.objects) = Default::default();
+                self.decode_again(copy);
+            }
+        }
+        true
     }
 
     /// Applies some objects of a waiting version, and adds them to the file's accepted text.

@@ -10,7 +10,7 @@ use portcullis_base::names::HostPattern;
 use portcullis_store::objects::{Kind, ObjectName};
 use portcullis_store::{Unreadable, UnusableFile};
 
-use super::super::diagnostics::{Capped, file_error};
+use super::super::diagnostics::{Capped, defined_again, file_error};
 use super::super::file_group::FileGroup;
 use super::super::misnamed_files::{no_certificates, no_manifests};
 use super::{RankedFileGroup, Tree, object_ref};
@@ -191,10 +191,15 @@ impl Tree {
             let Some(first) = self.objects.first_file(id).filter(|first| *first != place) else {
                 continue;
             };
-            let message = match (&place.unit.key, &first.unit.key) {
-                (None, None) => continue,
-                _ => "another file uses the same name, so this one is ignored",
-            };
+            if place.unit.key.is_none() && first.unit.key.is_none() {
+                // Charts repeat objects such as Namespaces and Services, which grant no access.
+                let is_route = id.0 == Kind::Ingress || id.0.traffic().is_some();
+                if is_route || place.unit.password_file().is_some() {
+                    diagnostics.push(defined_again(object_ref(id), &first.unit.path));
+                }
+                continue;
+            }
+            let message = "another file uses the same name, so this one is ignored";
             diagnostics.push(
                 Diagnostic::new(
                     Severity::Error,

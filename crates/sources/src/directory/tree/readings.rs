@@ -49,8 +49,19 @@ impl Tree {
         if is_accepted {
             self.accept_as_before(place, content);
         } else {
+            if self.announced && place.unit.password_file().is_none() {
+                let has_vanished = content.is_deleted && self.has_configuration(place);
+                self.schedule.note_edit(has_vanished, now);
+            }
             self.wait(place, content);
         }
+    }
+
+    /// Returns whether the accepted version of a file has more than Secrets, whose deletion can open
+    /// nothing.
+    pub(super) fn has_configuration(&self, place: &Arc<RankedFileGroup>) -> bool {
+        let mut objects = self.units.get(place).into_iter().flat_map(|it| &it.objects);
+        objects.any(|((kind, _), _)| *kind != Kind::Secret) || self.site_hosts.contains_key(place)
     }
 
     pub(super) fn wait(&mut self, place: &Arc<RankedFileGroup>, content: DecodedFiles) {
@@ -58,7 +69,8 @@ impl Tree {
         self.is_unsettled = true;
     }
 
-    /// Returns whether an invalid file is one that has its own rules, and that has never had objects.
+    /// Returns whether an invalid file belongs to another program or has its own rules, and has never
+    /// had objects.
     fn is_no_manifest(&self, place: &Arc<RankedFileGroup>, content: &DecodedFiles) -> bool {
         let path = &place.unit.path;
         let name = path
@@ -67,9 +79,9 @@ impl Tree {
             .unwrap_or_default();
         let is_settings =
             SETTINGS_FILES.contains(&name) && path.parent() == Some(self.roots.path(place.root));
+        let has_own_rules = !content.mentions_kind && (is_settings || content::is_kustomization(path));
         content.broken
-            && !content.mentions_kind
-            && (is_settings || name.starts_with("kustomization."))
+            && (content.is_foreign || has_own_rules)
             && self
                 .units
                 .get(place)

@@ -88,6 +88,10 @@ impl Steps<'_> {
 
         self.explain_traffic(shares);
 
+        if cluster.is_folder && cluster.fails_checks() {
+            return Some(StatusCode::SERVICE_UNAVAILABLE);
+        }
+
         // Only failed connections make a 502 certain. An endpoint that is unhealthy in another way
         // can still respond.
         let unreachable = cluster
@@ -107,7 +111,7 @@ impl Steps<'_> {
         }
 
         match cluster.endpoints.first().map(|endpoint| &**endpoint) {
-            Some(socket @ Endpoint::Unix(_)) => format!("The backend is {socket}."),
+            Some(path @ (Endpoint::Unix(_) | Endpoint::Folder(_))) => format!("The backend is {path}."),
             _ => format!(
                 "The backend has {}.",
                 plural(cluster.endpoints.len(), "ready endpoint")

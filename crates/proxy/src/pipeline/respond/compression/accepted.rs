@@ -19,6 +19,11 @@ pub fn best(headers: &Fields, offered: impl Iterator<Item = Coding>) -> Option<C
 
 /// Returns the coding's weight in thousandths. 0 means not acceptable.
 pub fn weight(headers: &Fields, coding: Coding) -> u32 {
+    weight_of(headers, coding.name())
+}
+
+/// Like [`weight`], for the name of a coding.
+pub fn weight_of(headers: &Fields, coding: &str) -> u32 {
     let values = headers
         .get_all(ACCEPT_ENCODING)
         .filter_map(|value| value.to_str().ok());
@@ -28,7 +33,7 @@ pub fn weight(headers: &Fields, coding: Coding) -> u32 {
         let mut parts = element.split(';');
         let name = parts.next().unwrap_or_default().trim();
         let mut weight = || parts.find_map(quality).unwrap_or(1000);
-        if name.eq_ignore_ascii_case(coding.name()) {
+        if name.eq_ignore_ascii_case(coding) {
             return weight();
         }
         if name == "*" {

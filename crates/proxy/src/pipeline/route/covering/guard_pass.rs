@@ -57,7 +57,7 @@ pub fn apply(
 
 /// Returns `guards` without what is left to `serving`: the limit for the body, and the credentials
 /// that both require. An API key can be checked only once, because the check removes it.
-fn for_guard_pass(guards: &Route, serving: &Route) -> Route {
+pub fn for_guard_pass(guards: &Route, serving: &Route) -> Route {
     let mut covering = guards.clone();
     let policy = Arc::make_mut(&mut covering.policy);
     policy.max_body = None;
