@@ -23,6 +23,8 @@ class Load:
         "handshake",
         "http1",
         "download",
+        "small-file",
+        "large-file",
         "upload",
         "websocket",
         "http2",

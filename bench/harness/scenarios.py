@@ -31,6 +31,7 @@ REAL_CLIENTS = cpu_of_each(
     Load("handshake", key_exchange="java"),
     quantities=True,
 )
+FILES = cpu_of_each(Load("small-file"), Load("large-file", 4))
 GRPC = Site(backend="grpc")
 GRPC_WEB = Site(backend="grpc", grpc_web=True)
 PASSTHROUGH = Site(backend="tls")
@@ -57,6 +58,7 @@ SCENARIOS = [
     Scenario("websocket", ["WebSocket message, µs"], cpu(Load("websocket"))),
     Scenario("download", ["Download, ms/GiB"], cpu_per_gib(Load("download", 8))),
     Scenario("upload", ["Upload, ms/GiB"], cpu_per_gib(Load("upload", 8))),
+    Scenario("files", ["File of 4 KiB, µs", "of 10 MiB, µs"], FILES, Site(files=True), "files"),
     many_endpoints(1000),
     Scenario("basic-auth", ["Basic auth, µs"], cpu(Load("password")), Site(option="basic-auth")),
     Scenario(

@@ -13,7 +13,7 @@ from .certificates import Certificate
 from .loadgen import ENDPOINTS
 
 Option = Literal["basic-auth", "jwt", "external-auth", "backend-tls", "client-certificate", "gzip", "brotli"]
-Feature = Literal["mlkem", "http3", "grpc-web", "passthrough", "rotation", "routes"] | Option
+Feature = Literal["mlkem", "http3", "grpc-web", "passthrough", "files", "rotation", "routes"] | Option
 Arguments = Sequence[str | Path]
 
 MAX_CONNECTIONS = min(60_000, system.OPEN_FILES)
@@ -33,6 +33,7 @@ class Site:
     endpoints: int = 1
     http3: bool = False
     grpc_web: bool = False
+    files: bool = False  # a folder replaces the backend
     option: Option | None = None
     default_groups: bool = False  # even if they lack ML-KEM
     access_log: bool = False  # in the default format, to standard output, which is a file

@@ -29,7 +29,9 @@ trap 'exit 130' HUP INT TERM
 copy_files() {
   cp -a "$debian" "$work/root"
   cp -r "$repository/e2e/package" "$work/root/mnt/tests"
-  cat "$repository"/docs/{single-machine,from-nginx,rules/single-machine}.md >"$work/root/mnt/manual.md"
+  cat "$repository"/docs/{single-machine,from-nginx,rules/single-machine,static-files,external-authentication}.md \
+    >"$work/root/mnt/manual.md"
+  cp "${CARGO_TARGET_DIR:-$repository/target}/oauth2-proxy/oauth2-proxy" "$work/root/mnt"
 
   if [ -z "${PACKAGE:-}" ]; then
     local program

@@ -3,6 +3,7 @@
 import json
 import ssl
 from pathlib import Path
+from unittest import TestCase
 
 from machine import InstalledPackage, attempt, eventually, follow_manual, run
 from traffic import HOST
@@ -21,7 +22,9 @@ def wait_for_port(port: int) -> None:
     eventually(f"port {port}", lambda: run(f"ss --no-header --listening --tcp sport = :{port}"))
 
 
-def start_pebble() -> None:
+def start_pebble(test: TestCase) -> None:
+    """Pebble forgets its accounts, so certbot must forget them too."""
+    test.addCleanup(run, "systemctl stop pebble; rm -r /etc/letsencrypt/{accounts,archive,live,renewal,renewal-hooks}")
     Path("/run/pebble.json").write_text(json.dumps({"pebble": PEBBLE}))
     run("""
         openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost \
@@ -37,7 +40,7 @@ def get_certificate_with_another_server() -> None:
     run("systemctl stop portcullis; systemd-run --unit webroot python3 -m http.server --directory /srv 80")
     wait_for_port(80)
     run(f"""
-        printf '\\nno-random-sleep-on-renew = true\\n' >>/etc/letsencrypt/cli.ini
+        echo 'no-random-sleep-on-renew = true' >/etc/letsencrypt/cli.ini
         certbot certonly --non-interactive --agree-tos --register-unsafely-without-email \
             --server https://localhost:14000/dir --webroot --webroot-path /srv --domain {HOST}
         systemctl stop webroot
@@ -51,7 +54,7 @@ def serves_newest_certificate() -> bool:
 
 class Certbot(InstalledPackage):
     def test_its_certificates_are_served_and_renewed_behind_the_gateway(self) -> None:
-        start_pebble()
+        start_pebble(self)
         get_certificate_with_another_server()
 
         run("mkdir /etc/letsencrypt/live/a-damaged-one")

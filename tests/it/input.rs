@@ -6,6 +6,7 @@ pub mod effects;
 pub mod invalid_edits;
 pub mod long_lived;
 pub mod mistakes;
+pub mod own_files;
 pub mod settings_file;
 pub mod sites;
 pub mod sizes;

@@ -14,5 +14,7 @@ mod repository;
 #[path = "../support/required.rs"]
 mod required;
 mod routes;
+#[path = "../support/slips.rs"]
+mod slips;
 mod tls;
 mod upstream;

@@ -7,6 +7,7 @@ mod access;
 pub mod client;
 mod damage;
 mod edits;
+mod files;
 pub mod handshakes;
 mod heads;
 mod isolation;

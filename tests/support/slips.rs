@@ -108,7 +108,7 @@ impl Setup {
 }
 
 impl Line {
-    fn parse(number: usize, line: &str) -> Self {
+    pub fn parse(number: usize, line: &str) -> Self {
         let (text, comment) = line.split_once(" # ").unwrap_or((line, ""));
         let roles: Vec<_> = comment.split_whitespace().collect();
         assert!(

@@ -4,7 +4,7 @@ import json
 from contextlib import closing
 from http.client import HTTPConnection
 
-from .. import certificates, credentials
+from .. import certificates, credentials, files
 from ..certificates import Certificate
 from ..objects import Json
 from ..system import BenchError
@@ -15,6 +15,7 @@ class Caddy(Target):
     features = (
         "mlkem",
         "http3",
+        "files",
         "rotation",
         "basic-auth",
         "external-auth",
@@ -46,21 +47,22 @@ class Caddy(Target):
                 "tls": backend_tls if self.site.option == "backend-tls" else None,
             },
         }
+        handler = {"handler": "file_server", "root": str(files.folder())} if self.site.files else proxy
         server: dict[str, object] = {
             "listen": [self.address],
             "protocols": ["h1", "h2", "h3"] if self.site.http3 else ["h1", "h2"],
             "automatic_https": {"disable": True},
             "tls_connection_policies": [verify if self.site.option == "client-certificate" else {}],
-            "routes": [{"handle": [*self.option(proxy), proxy]}],
+            "routes": [{"handle": [*self.option(proxy), handler]}],
             "logs": {} if self.site.access_log else None,
         }
-        files = [{"certificate": str(c.chain), "key": str(c.key)} for c in self.certificates]
+        pairs = [{"certificate": str(c.chain), "key": str(c.key)} for c in self.certificates]
         config = {
             "admin": {"listen": f"127.0.0.1:{self.admin_port}", "config": {"persist": False}},
             "logging": {"logs": {"default": {"level": "INFO" if self.site.access_log else "ERROR"}}},
             "apps": {
                 "http": {"servers": {"gateway": server}, "grace_period": "1s"},
-                "tls": {"cache": {"capacity": 50_000}, "certificates": {"load_files": files}},
+                "tls": {"cache": {"capacity": 50_000}, "certificates": {"load_files": pairs}},
             },
         }
         return json.dumps(config)

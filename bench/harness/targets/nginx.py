@@ -3,7 +3,7 @@
 import os
 import signal
 
-from .. import certificates, credentials
+from .. import certificates, credentials, files
 from ..certificates import Certificate
 from ..system import SCRATCH
 from ..target import MAX_CONNECTIONS, OPENSSL_DEFAULTS, POOL_SIZE, Arguments, Target
@@ -17,6 +17,7 @@ class Nginx(Target):
         "mlkem",
         "http3",
         "passthrough",
+        "files",
         "rotation",
         "basic-auth",
         "external-auth",
@@ -81,6 +82,7 @@ http {{
     def server(self, certificate: Certificate) -> str:
         scheme = "https" if self.site.option == "backend-tls" else "http"
         options = "reuseport" if certificate is self.certificates[0] else ""
+        forward = "grpc_pass grpc://service" if self.site.backend == "grpc" else f"proxy_pass {scheme}://service"
         return f"""
   server {{
     listen {self.address} ssl {options};
@@ -88,7 +90,7 @@ http {{
     server_name {certificate.host};
     ssl_certificate {certificate.chain};
     ssl_certificate_key {certificate.key};
-    location / {{ {"grpc_pass grpc" if self.site.backend == "grpc" else f"proxy_pass {scheme}"}://service; }}
+    location / {{ {f"root {files.folder()}" if self.site.files else forward}; }}
     {self.option()}
   }}"""
 

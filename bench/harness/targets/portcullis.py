@@ -5,7 +5,7 @@ from base64 import b64encode
 from pathlib import Path
 from typing import get_args
 
-from .. import certificates, credentials
+from .. import certificates, credentials, files
 from ..certificates import Certificate
 from ..objects import Json, in_namespace, secret
 from ..target import MAX_CONNECTIONS, Arguments, Option, Target
@@ -18,7 +18,7 @@ ANNOTATIONS = {
 
 
 class Portcullis(Target):
-    features = ("mlkem", "http3", "grpc-web", "passthrough", "rotation", "routes", *get_args(Option))
+    features = ("mlkem", "http3", "grpc-web", "passthrough", "files", "rotation", "routes", *get_args(Option))
 
     def configure(self) -> Arguments:
         self.write_service()
@@ -91,6 +91,8 @@ class Portcullis(Target):
         self.write_ingress(host, path)
 
     def write_service(self) -> None:
+        # The site option `files` stands for such a Service.
+        folder = {"type": "ExternalName", "externalName": f"files:{files.folder()}"} if self.site.files else {}
         manifest = f"""
 apiVersion: networking.k8s.io/v1
 kind: IngressClass
@@ -100,7 +102,7 @@ spec: {{controller: portcullis.dev/ingress-controller}}
 apiVersion: v1
 kind: Service
 metadata: {{name: backend, namespace: bench}}
-spec: {{ports: [{{port: 80}}]}}
+spec: {json.dumps({"ports": [{"port": 80}], **folder})}
 ---
 apiVersion: discovery.k8s.io/v1
 kind: EndpointSlice

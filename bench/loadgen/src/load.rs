@@ -63,6 +63,10 @@ enum Operation {
     Handshake,
     Http1,
     Download,
+    #[serde(rename = "small-file")]
+    SmallFile,
+    #[serde(rename = "large-file")]
+    LargeFile,
     Upload,
     WebSocket,
     Http2,
@@ -124,6 +128,8 @@ pub async fn run(options: Options) -> Result<()> {
         }
         Operation::Http1 => drive(&options, async || http1(Request::small(host))).await,
         Operation::Download => drive(&options, async || http1(Request::download(host))).await,
+        Operation::SmallFile => drive(&options, async || http1(Request::small_file(host))).await,
+        Operation::LargeFile => drive(&options, async || http1(Request::large_file(host))).await,
         Operation::Upload => drive(&options, async || http1(Request::upload(host))).await,
         Operation::Password => {
             expect_refusal(WRONG_PASSWORD).await?;

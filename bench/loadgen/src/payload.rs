@@ -9,6 +9,9 @@ type Payload = LazyLock<Vec<u8>>;
 
 pub static SMALL: Payload = LazyLock::new(|| text(1 << 10).collect());
 pub static LARGE: Payload = LazyLock::new(|| text(1 << 20).collect());
+/// The files that `harness/files.py` writes.
+pub static SMALL_FILE: Payload = LazyLock::new(|| text(4 << 10).collect());
+pub static LARGE_FILE: Payload = LazyLock::new(|| text(10 << 20).collect());
 
 /// An API response of about 30 KB for compression: JSON with identifiers, numbers and English text.
 pub static DOCUMENT: Payload = LazyLock::new(|| {

@@ -41,7 +41,7 @@ use serde::Serialize;
 use tokio::sync::watch;
 
 pub use self::rfc3339::Rfc3339Time;
-pub use self::server::{POD, serve};
+pub use self::server::{EDITS_WAITING, POD, serve};
 use self::view::View;
 use crate::monitor::Monitor;
 use crate::monitor::hosts::host_rules;

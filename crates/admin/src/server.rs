@@ -186,7 +186,7 @@ impl Admin {
 
         add_security_headers(answer.headers_mut());
 
-        if answer.status().is_success() && self.state.view().sources.iter().any(|it| it.refused.is_some()) {
+        if answer.status().is_success() && self.state.view().waiting_edits().is_some() {
             answer.headers_mut().insert(EDITS_WAITING, HeaderValue::from_static("true"));
         }
 

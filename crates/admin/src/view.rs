@@ -164,6 +164,12 @@ impl RefusedEdits {
 }
 
 impl View {
+    /// Says why the manifest folders are refused, if they are.
+    pub fn waiting_edits(&self) -> Option<&str> {
+        let refused = self.sources.iter().find(|source| source.refused.is_some());
+        refused?.last_error.as_deref()
+    }
+
     pub fn fallback_of(&self, certificate: &ServedCertificate) -> Option<FallbackStatus> {
         let key = (certificate.secret.clone()?, certificate.pair.digest);
         self.fallbacks.get(&key).copied()

@@ -47,10 +47,10 @@ use super::manifests::ManifestPaths;
 use super::output::{Colors, EscapedText, OutputFormat, Tone, colors, counted, exit_code};
 use super::quoting::shell;
 
-/// Validate manifests and report problems
+/// Validate site files and manifests, and report problems
 #[derive(Debug, Args)]
 pub struct Check {
-    /// Files or folders containing manifests and PEM key pairs; use - for standard input
+    /// Files or folders containing site files, manifests and PEM key pairs; use - for standard input
     #[arg(required_unless_present = "cluster", value_name = "PATH")]
     paths: Vec<PathBuf>,
     /// Read the objects from kubectl's current cluster, and the settings from this ConfigMap and
@@ -88,6 +88,9 @@ pub struct Check {
     /// Namespace for the Secrets created from PEM key pairs
     #[arg(long, value_name = "NAMESPACE")]
     pem_namespace: Option<String>,
+    /// The gateway gets certificates from the local CA
+    #[arg(long)]
+    local_ca: bool,
 }
 
 struct CheckResult {
@@ -143,8 +146,10 @@ impl Check {
 
     fn settings_inputs(&self) -> SettingsInputs {
         let source = self.cluster.as_ref().map(|_| "kubernetes".to_owned());
+        let local_ca = self.local_ca.then(|| "true".to_owned());
         let flags = [
             ("source", &source),
+            ("local-ca", &local_ca),
             ("configmap", &self.cluster),
             ("ingress-class", &self.ingress_class),
             ("controller-class", &self.controller_class),

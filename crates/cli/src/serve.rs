@@ -15,7 +15,7 @@ use portcullis_telemetry::version;
 use super::arguments::arguments;
 use super::mistakes;
 
-/// Run the gateway
+/// Run the gateway, with a folder of site files or manifests, or in a cluster
 #[derive(Parser, Clone, Debug)]
 #[command(name = "portcullis", version = version::full())]
 pub struct Serve {

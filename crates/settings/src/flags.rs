@@ -198,7 +198,7 @@ impl Args for ServeArgs {
             .value_name("PATH")
             .action(ArgAction::Append)
             .value_parser(path)
-            .help("Folders or files with manifests and certificates, like --manifests");
+            .help("Folders or files with sites, manifests and certificates, like --manifests");
         let default_settings = &Settings::default();
         let flags = GROUPS.iter().flat_map(|&(heading, keys)| {
             let fields = keys.iter().filter_map(|key| field(key));

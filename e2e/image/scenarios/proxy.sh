@@ -29,6 +29,14 @@ wait_for_site
 prints "received 200000 bytes" upload --cacert portcullis-ca.crt https://app.localhost:8443/
 stop_gateway
 
+step "it serves a mounted folder"
+mkdir dist
+echo "the app" >dist/index.html
+podman run --detach --name gateway --publish 127.0.0.1:8443:8443 --volume portcullis:/var/lib/portcullis \
+  --volume "$PWD/dist:/srv:ro" "$IMAGE" proxy app.localhost /srv --fallback /index.html >/dev/null
+eventually "the file" prints "the app" get --cacert portcullis-ca.crt https://app.localhost:8443/orders/7
+stop_gateway
+
 step "it starts without a volume, obeys --bind-address, and explains a local target"
 podman run --detach --name gateway --network host "$IMAGE" proxy app.localhost 9000 --bind-address 127.0.0.1 >/dev/null
 wait_until_ready

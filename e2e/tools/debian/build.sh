@@ -6,8 +6,8 @@ cd "$(dirname "$0")"
 source ../cache.sh
 
 # The name services are those that systemd, systemd-resolved and Avahi bring to a machine.
-packages=(libnss-{myhostname,resolve,mdns,systemd} certbot dbus iproute2 needrestart pebble procps python3 strace sudo
-  systemd systemd-sysv)
+packages=(libnss-{myhostname,resolve,mdns,systemd} certbot curl dbus iproute2 needrestart pebble procps python3 strace
+  sudo systemd systemd-sysv)
 
 install_debian() {
   local root=$1/root

@@ -1,20 +1,31 @@
 //! With only a site file, the commands and the error pages speak of what its author wrote.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use portcullis_store::annotations::rows;
 use portcullis_testing::backend::{Backend, refusing_address};
+use portcullis_testing::certificates::Authority;
 use portcullis_testing::eventually;
 use serde_json::Value;
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::launcher::portcullis;
+use crate::routes::files::put;
+use crate::slips::edits::{Mistake, Slip};
+use crate::slips::{self, Line};
 
 /// The words of the generated objects. Reasons such as `InvalidAnnotation` are documented names.
-const GENERATED: [&str; 7] = [
+const GENERATED: [&str; 13] = [
     "Ingress ",
+    "Ingress.",
     "Ingresses",
     " annotation",
+    " Secret",
+    " Service",
+    "namespace",
+    "default/",
+    "backend.service",
     "portcullis.dev/",
     "parentRefs",
     "spec.",
@@ -24,6 +35,7 @@ const GENERATED: [&str; 7] = [
 #[track_caller]
 fn assert_no_generated_terms(text: &str) {
     for line in text.lines() {
+        let line = line.replace("503 Service Unavailable", "");
         let found = GENERATED.iter().find(|term| line.contains(**term));
         assert_eq!(found, None, "{line}");
     }
@@ -81,6 +93,78 @@ fn no_mistake_in_an_option_is_reported_in_other_terms() {
         .map(|found| found["message"].as_str().unwrap());
     let generated = |message: &&str| GENERATED.iter().any(|term| message.contains(term));
     assert_eq!(messages.filter(generated).collect::<Vec<_>>(), [""; 0]);
+}
+
+const CORRECT: &str = "\
+kind: Sites
+sites:
+  shop.localhost:
+    to: 3000
+    default-backend: 3001
+    health-check-path: /healthz
+    auth-secret: users.htpasswd
+    allowlist-source-range: [10.0.0.0/8]
+    proxy-body-size: 50m
+    request-headers:
+      X-Site: shop
+  shop.localhost/docs:
+    files: ../public
+    fallback: /index.html
+    strip-prefix: true
+    response-headers:
+      Cache-Control: no-store
+  wiki.localhost:
+    to: https://192.0.2.1:5001
+    target-ca: root.pem
+    target-name: wiki.example
+    auth-url: http://127.0.0.1:4180/check
+    auth-response-headers: X-User
+    limit-rps: 10
+  api.localhost:
+    to: unix:/run/api.sock
+    auth-tls-secret: root.pem
+    backend-protocol: GRPC
+  old.localhost:
+    permanent-redirect: https://shop.localhost/
+  gone.localhost:
+    fixed-response-status: 410
+  short.localhost: 4000
+";
+
+#[test]
+fn each_slip_is_reported_with_its_line_and_in_the_terms_of_the_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let sites = folder.path().join("sites");
+    put(&folder.path().join("public/index.html"), "");
+    put(&sites.join("users.htpasswd"), "ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n");
+    put(&sites.join("root.pem"), Authority::new("root").pem());
+    let findings = |text: &str| {
+        put(&sites.join("sites.yaml"), text);
+        let mut check = portcullis();
+        check.args(["check", "--local-ca", "--output", "json"]).arg(&sites);
+        let report: Value = serde_json::from_slice(&check.output().unwrap().stdout).unwrap();
+        report["diagnostics"].as_array().unwrap().clone()
+    };
+    let of_correct = findings(CORRECT);
+    assert!(of_correct.iter().all(|it| it["severity"] != "error"), "{of_correct:#?}");
+
+    let lines = CORRECT.lines().zip(1..).map(|(line, number)| Line::parse(number, line));
+    let setup = slips::Setup { lines: lines.collect(), ..Default::default() };
+    let (mut wrong, mut reported) = (BTreeMap::new(), 0);
+    for index in 0..setup.lines.len() {
+        for slip in Mistake::ALL.into_iter().filter_map(|it| Slip::new(&setup, index, it)) {
+            for found in findings(&slip.manifest) {
+                let message = found["message"].as_str().unwrap();
+                let text = format!("{} {message}", found["field"].as_str().unwrap_or_default());
+                if GENERATED.iter().any(|term| text.contains(term)) || !found["line"].is_number() {
+                    wrong.insert(text, slip.varied_line.clone());
+                }
+                reported += 1;
+            }
+        }
+    }
+    assert!(reported > setup.lines.len());
+    assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
 #[test]

@@ -175,5 +175,5 @@ fn a_browser_logs_in_and_returns_to_its_page() {
 #[test]
 #[ignore = "requires oauth2-proxy: cargo xtask test it"]
 fn a_browser_logs_in_behind_the_filter() {
-    log_in(4, &["--upstream=static://200", "--skip-provider-button"]);
+    log_in(5, &["--upstream=static://200", "--skip-provider-button"]);
 }

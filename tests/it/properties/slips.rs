@@ -11,13 +11,13 @@
 
 mod predictions;
 mod probes;
-#[path = "../../support/slips.rs"]
-mod setups;
 mod surroundings;
 
 use std::net::Ipv4Addr;
 use std::sync::Mutex;
 use std::{env, thread};
+
+use crate::slips as setups;
 
 use portcullis_testing::eventually;
 

@@ -6,7 +6,7 @@ use crate::plan::Plan;
 use crate::requirements::{
     APPS, BUSYBOX, CHROMIUM, CONFORMANCE_SUITE, CONNECT_SUITE, CONTROL_PLANE, CURL, DEBIAN,
     DNSMASQ, DOCKER_COMPOSE, DPKG, FAIL2BAN, FAKETIME, GDB, GIT, GO, HELM, IP, IPTABLES, JAVA, JQ,
-    KNOT, KUBERNETES_NODE, NGINX, NODE, NPM, NSPAWN, OPENSSL, PEBBLE, PODMAN, PYTHON, QEMU_ARM64,
+    KNOT, KUBERNETES_NODE, NGINX, NODE, NPM, NSPAWN, OAUTH2_PROXY, OPENSSL, PEBBLE, PODMAN, PYTHON, QEMU_ARM64,
     READELF, ROOT, RUNC, SETCAP,
 };
 
@@ -126,7 +126,7 @@ fn kubernetes() -> Plan {
 
 pub fn package() -> Plan {
     Plan::requiring(&[ROOT, NSPAWN, DPKG, GIT, JQ, PYTHON, READELF])
-        .tools(&[DEBIAN])
+        .tools(&[DEBIAN, OAUTH2_PROXY])
         .line("e2e/package/run.sh")
 }
 

@@ -12,7 +12,7 @@ use super::compressed::Compressed;
 use super::tls::{Connector, KeyExchange, Stream};
 use crate::certificates::hostname;
 use crate::credentials::Issuer;
-use crate::payload::{DOCUMENT, Expected, LARGE, SMALL};
+use crate::payload::{DOCUMENT, Expected, LARGE, LARGE_FILE, SMALL, SMALL_FILE};
 use crate::{browser, head};
 
 const AGENT: &str = "User-Agent: loadgen\r\n";
@@ -55,6 +55,14 @@ impl Request {
 
     pub fn download(host: &str) -> Self {
         Self::new("GET /large", host, AGENT, &LARGE)
+    }
+
+    pub fn small_file(host: &str) -> Self {
+        Self::new("GET /assets/small.css", host, AGENT, &SMALL_FILE)
+    }
+
+    pub fn large_file(host: &str) -> Self {
+        Self::new("GET /assets/large.mp4", host, AGENT, &LARGE_FILE)
     }
 
     pub fn upload(host: &str) -> Self {

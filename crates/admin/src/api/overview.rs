@@ -49,6 +49,7 @@ pub fn overview(state: &AdminState, now: Timestamp) -> String {
         /// No configuration is served yet, so the lists are empty.
         starting: bool,
         not_ready_because: Option<String>,
+        waiting_edits: Option<&'a str>,
         sentence: Vec<SummaryClause>,
         counts: HostCounts,
         newest: Option<VerdictJson<'a>>,
@@ -87,6 +88,7 @@ pub fn overview(state: &AdminState, now: Timestamp) -> String {
         now: Rfc3339Time(now),
         starting: !survey.configuration.is_served,
         not_ready_because: view.unready(),
+        waiting_edits: view.waiting_edits(),
         sentence,
         counts,
         newest: newest.map(|verdict| VerdictJson::new(verdict, &observed)),

@@ -8,7 +8,10 @@ const ICON_COLORS = { fails: "#d92d20", degraded: "#d98e1f", works: "#888" };
 let spoken = "";
 
 /** @param {Overview} overview */
-export function showStatus({ sentence, starting, not_ready_because: reason }) {
+export function showStatus({ sentence, starting, not_ready_because: reason, waiting_edits: edits }) {
+  // Each view shows the last accepted configuration, which is not what the files say.
+  showText(byId("waiting"), edits ?? "");
+
   if (starting || reason) {
     const label = starting ? "Starting" : "Not ready";
     showNotice(label, `The gateway is ${label.toLowerCase()}${reason ? `: ${reason}` : ""}.`);
@@ -36,8 +39,7 @@ export function showOutage(error) {
  */
 function showNotice(label, text) {
   const notice = byId("notice");
-  notice.hidden = !text;
-  if (notice.textContent !== text) notice.textContent = text;
+  showText(notice, text);
   document.body.classList.toggle("away", !notice.hidden);
   byId("clock").textContent = label || `${exactClock(now)} UTC`;
 
@@ -45,6 +47,15 @@ function showNotice(label, text) {
   document.title = `${label || heading} · Portcullis`;
   // A ring differs from the dot of a failing host in shape, not only in color.
   if (text) showIcon({ fill: "none", stroke: ICON_COLORS.fails, "stroke-width": 0.4 });
+}
+
+/**
+ * A screen reader repeats an alert whose text is set again.
+ * @type {(alert: HTMLElement, text: string) => void}
+ */
+function showText(alert, text) {
+  alert.hidden = !text;
+  if (alert.textContent !== text) alert.textContent = text;
 }
 
 /** @param {Record<string, string | number>} paint */

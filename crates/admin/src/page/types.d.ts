@@ -20,6 +20,7 @@ interface Overview {
   now: Time;
   starting: boolean;
   not_ready_because: string | null;
+  waiting_edits: string | null;
   sentence: Clause[];
   counts: Record<State, number>;
   newest: Verdict | null;
@@ -168,8 +169,11 @@ interface Route extends Weighted {
   conditions: string[];
   ingress: string;
   site?: string;
+  file?: string;
+  line?: number;
   kind?: string;
   backend: string | null;
+  standby?: string;
   status?: number;
   protocol: string;
   canary?: true;

@@ -58,22 +58,23 @@ impl PartialOrd for Reason {
 
 topics! {
     "Files and folders" {
-        Duplicate: "Two definitions of the same object, site or user differ.",
+        Duplicate: "Two definitions of the same object, site or user differ, or a route or password file has a copy.",
             "Rename or remove one.";
         DuplicateKey: "A YAML mapping repeats a key, often because `---` is missing.",
             "Separate the objects, or remove one key.";
         EmptyFile: "A manifest is empty, perhaps because it was cut off.",
             "Restore the file's contents, or delete it.";
         FolderRefused: "A manifest has an error, so the last accepted configuration serves and all edits wait.",
-        FolderUnusable: "The folder of a site's files is missing or unreadable, or overlaps the gateway's own.",
             "Fix the file and line given in the message.";
+        FolderUnusable: "The folder of a site's files is missing or unreadable, or overlaps the gateway's own.",
+            "Create the folder, make it readable, or move it beside the gateway's.";
         InvalidJson: "The file is not valid JSON.", "Fix the line given in the message.";
         InvalidYaml: "The file is not valid YAML.", "Fix the line given in the message.";
         MisnamedFile: "A file is skipped because of its name, such as `app.yml.txt`.", "Rename it.";
         MoreFindings: "There are too many problems to list them all.", "Fix the listed ones first.";
         NoManifests: "The folders contain no manifests or certificates.", "Add a file, or use a different folder.";
         NotAFile: "A manifest or certificate is not a regular file.", "Replace or remove it.";
-        NotAManifest: "A file that you passed directly has an unknown extension.",
+        NotAManifest: "A file belongs to another program, or you passed one that has an unknown extension.",
             "Give it a `.yaml` extension, or pass its folder.";
         NotAnObject: "A document is missing `apiVersion` or `kind`.", "Add them, or move the file out of the folder.";
         NotUtf8: "The file is not UTF-8 or UTF-16 text.", "Save it as UTF-8.";

@@ -55,11 +55,13 @@ pub(super) fn changes(examined: &OfflineGateway, diagnostics: &[Diagnostic]) -> 
             let mut messages = of_guards(snapshot, host, route);
             messages.extend(of_mesh(snapshot, route));
             messages.extend(since_0_7::of_standby(snapshot, route));
+            messages.extend(since_0_7::of_challenge_path(host, route));
             messages.extend(of_site(&examined.origins, host, route));
             if let Some(set) = annotations(&examined.store, route) {
                 messages.extend(of_annotations(examined, host, route, set));
                 messages.extend(of_logins(set, &route.policy));
                 messages.extend(since_0_7::of_identity_headers(route, set));
+                messages.extend(since_0_7::of_forward_auth(&snapshot.settings, &route.policy));
                 messages.extend(since_0_7::of_site(examined, host, route, set));
             }
             if let Some((set, policy)) = gateway_guards(&examined.store, route) {

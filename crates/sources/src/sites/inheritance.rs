@@ -21,7 +21,7 @@ const FREELY_INHERITED: usize = 1 << 10;
 const MAX_INHERITED: usize = 4 << 20;
 const SNIPPET: &str = "configuration-snippet";
 /// Where a CA fetches the answers to its challenges.
-const CHALLENGES: &str = "/.well-known/acme-challenge";
+pub const CHALLENGES: &str = "/.well-known/acme-challenge";
 const DENYLIST: &str = "denylist-source-range";
 
 /// The options that turn a guard on, each with the start of the names of its other options.
@@ -402,7 +402,13 @@ fn site(entry: &SiteEntry) -> Result<SiteSpec, SiteMistake> {
         // An option such as a redirect produces the response itself, and needs no target.
         (None, None) if RESPONSES.iter().any(|name| entry.text(name).is_some()) => Vec::new(),
         (None, None) => {
-            let advice = if entry.has("root") { "for a folder, write files instead of root" } else if entry.has("redirect") { "write permanent-redirect instead of redirect" } else { "add one, as in to: 3000 or files: ../public" };
+            let advice = if entry.has("root") {
+                "for a folder, write files instead of root"
+            } else if entry.has("redirect") {
+                "write permanent-redirect instead of redirect"
+            } else {
+                "add one, as in to: 3000 or files: ../public"
+            };
             let message = format!("the site has no target: {advice}");
             return Err(entry.mistake("", Reason::MissingField, message));
         }

@@ -55,6 +55,7 @@ Needs hundreds of paths (crates/compile/src/tests/shadowed_guards.rs): [GuardsNo
 Accompanies each row with the effect `refused`: [FolderRefused]
 Needs a crash (it/crashes.rs): [RefusedAfterCrash]
 Needs a folder that disappears (it/directory.rs): [Unreadable]
+Needs a folder beside the manifests (it/routes/files.rs): [FolderUnusable]
 
 Needs more than text in a folder (it/effects/files.rs): [NoManifests, NotAFile, NotAManifest, NotUtf8]
 The loader refuses such settings first (it/effects/files.rs): [InvalidTlsSettings]

@@ -6,7 +6,8 @@ use portcullis_settings::Settings;
 use portcullis_settings::flags::NGINX_CONTROLLER;
 use portcullis_settings::gateway_addresses::GatewayAddresses;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::routing::hosts::{HostConfig, Route};
+use portcullis_snapshot::routing::hosts::{HostConfig, Route, RoutePolicy};
+use portcullis_sources::sites::inheritance::CHALLENGES;
 use portcullis_store::objects::foreign_policy::{PolicyPurpose, TargetSelection};
 use portcullis_store::objects::gateway::load_balancer::{SERVICE_TYPE, SOURCE_RANGES, is_internal};
 use portcullis_store::objects::{Gateway, Kind};
@@ -75,6 +76,24 @@ pub(super) fn of_standby(snapshot: &Snapshot, route: &Route) -> Option<&'static 
     clusters.any(|cluster| cluster.check.is_some()).then_some(
         "health checks now have the route's Host header and TLS options. Check that the server \
          answers health-check-path for that host, or else the standby takes over",
+    )
+}
+
+/// In version 0.7, a site for ACME challenges inherited the guards of its host.
+pub(super) fn of_challenge_path(host: &HostConfig, route: &Route) -> Option<&'static str> {
+    route.owner.site().filter(|key| key.ends_with(CHALLENGES))?;
+    let parent = host.routes.find("/.well-known/")?;
+    parent.guards().any(|guard| !route.has_guard(guard)).then_some(
+        "a path for ACME challenges with its own target no longer inherits the guards of its host. \
+         To keep one, repeat it here",
+    )
+}
+
+/// Version 0.7 sent neither `X-Forwarded-Uri` nor `X-Forwarded-Method` to an `auth-url`.
+pub(super) fn of_forward_auth(settings: &Settings, policy: &RoutePolicy) -> Option<&'static str> {
+    (policy.authentication.service().is_some() && !settings.is_nginx()).then_some(
+        "the service of auth-url now gets X-Forwarded-Uri and X-Forwarded-Method, so its exceptions \
+         for paths take effect, such as skip-auth-route of oauth2-proxy. Review them",
     )
 }
 

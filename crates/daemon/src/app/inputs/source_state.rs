@@ -2,6 +2,7 @@
 //! the compiler.
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 
 use anyhow::bail;
@@ -43,7 +44,8 @@ impl SourceState {
             self.watches.insert(state.name.clone(), state);
         }
 
-        if batch.synced && !self.synced {
+        let is_first = !self.synced;
+        if batch.synced && is_first {
             self.synced = true;
             self.since = now;
         }
@@ -53,6 +55,11 @@ impl SourceState {
                 self.since = now;
             }
             self.health = health;
+
+            // At the start, the mistake is as old as its file.
+            if is_first && let Some(Ok(file)) = self.refused_edits().map(|it| it.file.metadata()) {
+                self.since = now.min(Timestamp::from_unix(file.ctime()));
+            }
         }
     }
 

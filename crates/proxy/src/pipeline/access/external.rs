@@ -31,6 +31,7 @@ use crate::client::body::RequestBody;
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::fields::{OutgoingFields, RULE_COST, charge_rules, filled};
 use crate::pipeline::receive::request::ClientRequest;
+use crate::pipeline::receive::target::with_query;
 use crate::pipeline::refusal::Refusal;
 use crate::pipeline::respond::plan::{AuthServiceCookies, ResponsePlan};
 use crate::pipeline::route::MatchedRoute;
@@ -527,8 +528,8 @@ fn fields_for(
         ),
         ("x-sent-from", text(SENDER)),
         // Services that were written for Caddy and Traefik decide by these fields, so the client
-        // must never supply them.
-        ("x-forwarded-uri", unless_nginx(values.target)),
+        // must never supply them. The path is canonical, so `/public/../admin` is not public.
+        ("x-forwarded-uri", unless_nginx(&with_query(request.path(), request.uri().query()))),
         ("x-forwarded-method", unless_nginx(values.method.as_str())),
     ] {
         writer.set(&HeaderName::from_static(name), value);
