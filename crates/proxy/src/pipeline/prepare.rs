@@ -27,7 +27,7 @@ use portcullis_telemetry::logging::is_debug;
 use self::destination::RequestDestination;
 use self::rewrite::Rewritten;
 use super::access::AccessProof;
-use super::access::certificate::fields::CertificateFields;
+use super::access::certificate::CertificateFields;
 use super::context::RequestContext;
 use super::debug_log;
 use super::fields::{self, FieldWriter};

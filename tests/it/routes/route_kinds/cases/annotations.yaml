@@ -287,6 +287,10 @@ cases:
     with: {proxy-protocol: v1}
     unobserved: It is only for relayed connections.
     steps: [{has: [body web]}]
+  fallback-file:
+    with: {fallback-file: /index.html}
+    unobserved: It needs a folder.
+    steps: [{has: [body web]}]
   acme-spare:
     with: {acme-spare: "false"}
     unobserved: It needs ACME.
@@ -310,6 +314,7 @@ cases:
       proxy-max-temp-file-size: 1m
       proxy-connect-timeout: "30"
       proxy-send-timeout: "30"
+      send-timeout: "30"
       proxy-next-upstream-timeout: "30"
     unobserved: They need a slow client or network.
     steps: [{has: [body web]}]

@@ -45,7 +45,7 @@ pub fn missing_guards(
     };
 
     let mut missing = rule.guards().filter(|guard| !route.has_guard(*guard)).peekable();
-    let is_same_host = ptr::eq(own_host, host);
+    let is_same_host = ptr::eq(own_host, &**host);
     if missing.peek().is_none() && is_same_host {
         return Ok(None);
     }
