@@ -187,7 +187,9 @@ impl Admin {
         add_security_headers(answer.headers_mut());
 
         if answer.status().is_success() && self.state.view().waiting_edits().is_some() {
-            answer.headers_mut().insert(EDITS_WAITING, HeaderValue::from_static("true"));
+            answer
+                .headers_mut()
+                .insert(EDITS_WAITING, HeaderValue::from_static("true"));
         }
 
         // Pods that share a port take each other's connections, so a local client needs to know

@@ -137,10 +137,12 @@ impl AdminArgs {
 
         // Whatever the command prints describes the last accepted configuration, not the files.
         // The status and the problems say that themselves.
-        let tells_itself = path.starts_with("/api/v1/status") || path.starts_with("/api/v1/problems");
+        let tells_itself =
+            path.starts_with("/api/v1/status") || path.starts_with("/api/v1/problems");
         if !tells_itself
             && answer.as_ref().is_ok_and(|reply| reply.has_waiting_edits)
-            && let Ok(status) = self::get(&address, "/api/v1/status", None).and_then(|it| it.json(&address))
+            && let Ok(status) =
+                self::get(&address, "/api/v1/status", None).and_then(|it| it.json(&address))
             && let Some(message) = waiting_edits(&status)
         {
             errln!("warning: {}", printable(message));

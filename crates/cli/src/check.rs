@@ -206,7 +206,9 @@ fn check(paths: Vec<PathBuf>, loaded: LoadedSettings) -> anyhow::Result<CheckRes
 
     let mut result = CheckResult::new(examine_batch(batch, settings)?, &notices, manifests);
     result.diagnostics.extend(of_files);
-    result.diagnostics.extend(folders::problems(&result.examined, &own));
+    result
+        .diagnostics
+        .extend(folders::problems(&result.examined, &own));
     result.diagnostics.sort();
     // The mesh files come from the settings, so they do not count as objects in the manifests.
     result.objects = result.objects.saturating_sub(mesh_file_count);

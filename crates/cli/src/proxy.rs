@@ -344,7 +344,8 @@ impl ProxyArgs {
             if let Some(file) = &self.fallback
                 && site.targets.iter().any(|it| it.as_folder().is_some())
             {
-                site.annotations.insert("fallback-file".into(), file.clone());
+                site.annotations
+                    .insert("fallback-file".into(), file.clone());
             }
             for (name, value) in login.iter().flat_map(|login| &login.annotations) {
                 site.annotations.insert((*name).into(), value.clone());
@@ -381,11 +382,14 @@ impl ProxyArgs {
 
         let folders = Vec::from_iter(targets(sites).filter_map(SiteTarget::as_folder));
         if self.fallback.is_some() && folders.is_empty() {
-            return Err("--fallback: no target is a folder: write one, as in app.localhost ./dist".into());
+            return Err(
+                "--fallback: no target is a folder: write one, as in app.localhost ./dist".into(),
+            );
         }
         let own = Vec::from_iter(state_files::folder(self.state_dir.as_deref()));
         for folder in folders {
-            PublicFolder::open(folder, &own).map_err(|fault| format!("{} {fault}", folder.display()))?;
+            PublicFolder::open(folder, &own)
+                .map_err(|fault| format!("{} {fault}", folder.display()))?;
         }
 
         // Only fixed ports can clash with a target, because `select_ports` avoids the targets'

@@ -73,18 +73,26 @@ impl ServedFolder {
         settings: &Arc<Settings>,
         now: Tick,
     ) -> Result<Found, FileError> {
-        let cached = self.recent(now).map(|it| it.find_cached(Path::new(path), &wanted));
+        let cached = self
+            .recent(now)
+            .map(|it| it.find_cached(Path::new(path), &wanted));
         if let Some(Ok(found)) = cached {
             return Ok(found);
         }
 
         let (path, settings) = (path.to_owned(), settings.clone());
         let search = move || {
-            let (folder, root) = PublicFolder::open(Path::new(&path), &folder::own_paths(&settings))?;
+            let (folder, root) =
+                PublicFolder::open(Path::new(&path), &folder::own_paths(&settings))?;
             Ok::<_, FolderFault>((folder.find(&root, &wanted), folder))
         };
         let outcome = self.disk.run(search).await?;
-        self.inspected.replace(outcome.as_ref().ok().map(|(_, folder)| (now, folder.clone())));
+        self.inspected.replace(
+            outcome
+                .as_ref()
+                .ok()
+                .map(|(_, folder)| (now, folder.clone())),
+        );
         Ok(outcome?.0?)
     }
 

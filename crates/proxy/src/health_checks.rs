@@ -311,13 +311,18 @@ impl CheckTarget {
 
     /// Opens the folder at each interval, so that a fault shows before a visitor meets it.
     async fn watch_folder(self: Rc<Self>, checker: Rc<HealthChecker>) {
-        let Endpoint::Folder(path) = &*self.endpoint else { return };
+        let Endpoint::Folder(path) = &*self.endpoint else {
+            return;
+        };
         let fail = |fault: String| {
             self.health.folder_fault.store(Some(fault.clone().into()));
             self.failed(&CheckError::Request(format!("the folder {fault}")));
         };
         loop {
-            let (path, own) = (PathBuf::from(&**path), own_paths(&checker.shared.load().settings));
+            let (path, own) = (
+                PathBuf::from(&**path),
+                own_paths(&checker.shared.load().settings),
+            );
             let mut opened = spawn_blocking(move || PublicFolder::open(&path, &own).map(drop));
 
             // A disk that hangs gets no second thread.

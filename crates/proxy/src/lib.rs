@@ -22,9 +22,9 @@
 mod client;
 pub mod dry_run;
 pub mod exchange;
+pub mod files;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
-pub mod files;
 pub mod health_checks;
 mod layer4;
 pub mod limit_sharing;

@@ -164,7 +164,10 @@ async fn admit<'a, 'c: 'a>(
     let outcome = match decide(&mut request, context).await {
         Ok((matched, admitted)) => match prepare::select(&request, matched, context) {
             Ok(selected) if selected.has_folder() => {
-                Box::pin(prepare::prepare_for_folder(request, selected, admitted, context)).await
+                Box::pin(prepare::prepare_for_folder(
+                    request, selected, admitted, context,
+                ))
+                .await
             }
             Ok(selected) => prepare::prepare(request, selected, admitted, context),
             Err(refusal) => Err(refusal),

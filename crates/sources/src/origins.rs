@@ -38,8 +38,14 @@ impl FileOrigins {
     /// Returns whether the lines have changed.
     pub fn set_lines(&mut self, site: ObjectName, lines: SiteLines) -> bool {
         let has_changed = self.sites.get(&site) != Some(&lines);
-        if let (Some(key), Some(file)) = (site.site(), self.files.get(&ObjectRef::new(Kind::Ingress, &site))) {
-            let place = SitePlace { file: file.clone(), line: lines.entry };
+        if let (Some(key), Some(file)) = (
+            site.site(),
+            self.files.get(&ObjectRef::new(Kind::Ingress, &site)),
+        ) {
+            let place = SitePlace {
+                file: file.clone(),
+                line: lines.entry,
+            };
             if self.places.get(key) != Some(&place) {
                 self.places.insert(key.into(), place);
             }

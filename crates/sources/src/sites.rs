@@ -241,7 +241,10 @@ fn ingress(
         Element::map([("rules", Element::List(vec![Element::map([("http", http)])]))])
     } else {
         let rule = Element::map([("host", Element::text(host.to_owned())), ("http", http)]);
-        Element::map([("tls", Element::List(vec![tls])), ("rules", Element::List(vec![rule]))])
+        Element::map([
+            ("tls", Element::List(vec![tls])),
+            ("rules", Element::List(vec![rule])),
+        ])
     };
     Element::map([
         ("apiVersion", Element::text("networking.k8s.io/v1")),

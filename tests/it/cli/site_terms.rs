@@ -136,23 +136,40 @@ fn each_slip_is_reported_with_its_line_and_in_the_terms_of_the_file() {
     let folder = tempfile::tempdir().unwrap();
     let sites = folder.path().join("sites");
     put(&folder.path().join("public/index.html"), "");
-    put(&sites.join("users.htpasswd"), "ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n");
+    put(
+        &sites.join("users.htpasswd"),
+        "ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n",
+    );
     put(&sites.join("root.pem"), Authority::new("root").pem());
     let findings = |text: &str| {
         put(&sites.join("sites.yaml"), text);
         let mut check = portcullis();
-        check.args(["check", "--local-ca", "--output", "json"]).arg(&sites);
+        check
+            .args(["check", "--local-ca", "--output", "json"])
+            .arg(&sites);
         let report: Value = serde_json::from_slice(&check.output().unwrap().stdout).unwrap();
         report["diagnostics"].as_array().unwrap().clone()
     };
     let of_correct = findings(CORRECT);
-    assert!(of_correct.iter().all(|it| it["severity"] != "error"), "{of_correct:#?}");
+    assert!(
+        of_correct.iter().all(|it| it["severity"] != "error"),
+        "{of_correct:#?}"
+    );
 
-    let lines = CORRECT.lines().zip(1..).map(|(line, number)| Line::parse(number, line));
-    let setup = slips::Setup { lines: lines.collect(), ..Default::default() };
+    let lines = CORRECT
+        .lines()
+        .zip(1..)
+        .map(|(line, number)| Line::parse(number, line));
+    let setup = slips::Setup {
+        lines: lines.collect(),
+        ..Default::default()
+    };
     let (mut wrong, mut reported) = (BTreeMap::new(), 0);
     for index in 0..setup.lines.len() {
-        for slip in Mistake::ALL.into_iter().filter_map(|it| Slip::new(&setup, index, it)) {
+        for slip in Mistake::ALL
+            .into_iter()
+            .filter_map(|it| Slip::new(&setup, index, it))
+        {
             for found in findings(&slip.manifest) {
                 let message = found["message"].as_str().unwrap();
                 let text = format!("{} {message}", found["field"].as_str().unwrap_or_default());

@@ -365,7 +365,13 @@ fn global_authentication_applies_unless_a_route_disables_it() {
 fn a_redirect_of_the_service_reaches_the_visitor_except_as_ingress_nginx() {
     let backend = Backend::echo();
     for (is_nginx, status, location, uri, method) in [
-        (false, 303, Some("https://id.example/"), Some("/admin?a=b"), Some("DELETE")),
+        (
+            false,
+            303,
+            Some("https://id.example/"),
+            Some("/admin?a=b"),
+            Some("DELETE"),
+        ),
         (true, 500, None, None, None),
     ] {
         let answer = "HTTP/1.1 303 See Other\r\nLocation: https://id.example/\r\nSet-Cookie: csrf=1\r\nContent-Length: 0\r\n\r\n";
@@ -373,15 +379,27 @@ fn a_redirect_of_the_service_reaches_the_visitor_except_as_ingress_nginx() {
         let gateway = Setup::new()
             .setting(&format!("ingress-nginx-behavior: {is_nginx}"))
             .service("web", &[backend.address()])
-            .ingress(&ingress("a", &[("auth-url", &format!("http://{}/", auth.address()))]))
+            .ingress(&ingress(
+                "a",
+                &[("auth-url", &format!("http://{}/", auth.address()))],
+            ))
             .start();
 
         let head = "DELETE /public/../admin?a=b HTTP/1.1\r\nHost: a.example\r\nX-Forwarded-Uri: /public\r\n\r\n";
         let response = gateway.client().ask(head);
-        assert_eq!((response.status, response.field("location")), (status, location));
+        assert_eq!(
+            (response.status, response.field("location")),
+            (status, location)
+        );
         assert_eq!(response.field("set-cookie").is_some(), !is_nginx);
         let check = auth.only_request();
-        assert_eq!((check.field("x-forwarded-uri"), check.field("x-forwarded-method")), (uri, method));
+        assert_eq!(
+            (
+                check.field("x-forwarded-uri"),
+                check.field("x-forwarded-method")
+            ),
+            (uri, method)
+        );
     }
     assert_eq!(backend.connections(), 0);
 }

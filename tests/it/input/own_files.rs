@@ -14,7 +14,10 @@ const GUARD: &str = "kind: Sites\nsites:\n  a.test/admin: {fixed-response-status
 
 fn serving(files: &[(&str, &str)]) -> Gateway {
     let setup = Setup::new().setting("ssl-redirect: false");
-    files.iter().fold(setup, |setup, (name, text)| setup.named(name, text)).start()
+    files
+        .iter()
+        .fold(setup, |setup, (name, text)| setup.named(name, text))
+        .start()
 }
 
 fn status(gateway: &Gateway, path: &str) -> u16 {
@@ -24,13 +27,22 @@ fn status(gateway: &Gateway, path: &str) -> u16 {
 #[test]
 fn files_of_other_programs_are_skipped_with_a_warning() {
     for (name, text) in [
-        ("compose.yaml", "services:\n  web:\n    image: shop\n    ports: ['80:80']\n"),
+        (
+            "compose.yaml",
+            "services:\n  web:\n    image: shop\n    ports: ['80:80']\n",
+        ),
         ("renovate.json", r#"{"automerge": true}"#),
         ("playbook.yml", "- hosts: all\n  tasks:\n  - name: copy\n"),
-        ("dns.yaml", "- domains: [example.com]\n  namespaces: [default]\n"),
+        (
+            "dns.yaml",
+            "- domains: [example.com]\n  namespaces: [default]\n",
+        ),
     ] {
         let output = check(&[("sites.yaml", SITE), (name, text)], &[".", "--local-ca"]);
-        assert!(output.contains("NotAManifest") && output.contains(" 0 errors"), "{output}");
+        assert!(
+            output.contains("NotAManifest") && output.contains(" 0 errors"),
+            "{output}"
+        );
     }
 }
 
@@ -50,7 +62,9 @@ fn what_may_be_a_damaged_manifest_refuses_the_folder() {
 
     let gateway = serving(&[("sites.yaml", SITE), ("guard.yaml", GUARD)]);
     gateway.write("guard.yaml", "services:\n  web: {image: shop}\n");
-    eventually("the refusal", || gateway.reasons().contains(&"FolderRefused".into()));
+    eventually("the refusal", || {
+        gateway.reasons().contains(&"FolderRefused".into())
+    });
     assert_eq!(status(&gateway, "/admin"), 403);
 }
 
@@ -58,19 +72,32 @@ fn what_may_be_a_damaged_manifest_refuses_the_folder() {
 fn an_equal_copy_names_both_files() {
     let output = check(&[("sites.yaml", SITE), ("sites.old.yaml", SITE)], &["."]);
     assert!(output.contains("has the same definition"), "{output}");
-    assert!(output.contains("sites.yaml") && output.contains("sites.old.yaml"), "{output}");
+    assert!(
+        output.contains("sites.yaml") && output.contains("sites.old.yaml"),
+        "{output}"
+    );
 }
 
 #[test]
 fn a_copied_password_file_keeps_no_removed_user_in() {
-    const USERS: [&str; 2] = ["ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n", "bob:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n"];
+    const USERS: [&str; 2] = [
+        "ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n",
+        "bob:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n",
+    ];
     let site = SITE.replace("open", "open, auth-secret: users.htpasswd");
     let gateway = serving(&[("sites.yaml", &site), ("users.htpasswd", &USERS.concat())]);
-    let of_ann = || gateway.client().ask("GET / HTTP/1.1\r\nHost: a.test\r\nAuthorization: Basic YW5uOnNlY3JldA==\r\n\r\n").status;
+    let of_ann = || {
+        gateway
+            .client()
+            .ask("GET / HTTP/1.1\r\nHost: a.test\r\nAuthorization: Basic YW5uOnNlY3JldA==\r\n\r\n")
+            .status
+    };
 
     fs::create_dir(gateway.path("manifests/backup")).unwrap();
     gateway.write("backup/users.htpasswd", &USERS.concat());
-    eventually("the warning", || gateway.reasons().contains(&"Duplicate".into()));
+    eventually("the warning", || {
+        gateway.reasons().contains(&"Duplicate".into())
+    });
     assert_eq!(of_ann(), 200);
 
     gateway.write("users.htpasswd", USERS[1]);
@@ -90,15 +117,31 @@ fn a_deleted_manifest_applies_when_the_folder_is_quiet() {
 fn each_command_says_that_edits_are_waiting() {
     let gateway = serving(&[("sites.yaml", SITE)]);
     gateway.write("sites.yaml", &format!("{SITE} b.test: [\n"));
-    eventually("the refusal", || gateway.api("overview")["waiting_edits"].is_string());
+    eventually("the refusal", || {
+        gateway.api("overview")["waiting_edits"].is_string()
+    });
 
-    for command in ["status", "problems", "hosts", "certs", "handshakes", "changes", "explain a.test", "restart"] {
+    for command in [
+        "status",
+        "problems",
+        "hosts",
+        "certs",
+        "handshakes",
+        "changes",
+        "explain a.test",
+        "restart",
+    ] {
         let mut program = portcullis();
-        program.args(command.split(' ')).args(["--admin", &gateway.admin.to_string()]);
+        program
+            .args(command.split(' '))
+            .args(["--admin", &gateway.admin.to_string()]);
         let output = program.output().unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         let words = Vec::from_iter(text.split_whitespace()).join(" ");
-        assert!(words.contains("edits are waiting") && words.contains("sites.yaml"), "{command}: {text}");
+        assert!(
+            words.contains("edits are waiting") && words.contains("sites.yaml"),
+            "{command}: {text}"
+        );
         if command == "restart" {
             assert_eq!(output.status.code(), Some(1));
         }
@@ -122,6 +165,12 @@ fn a_challenge_path_with_its_own_target_inherits_no_guard() {
     let gateway = serving(&[("sites.yaml", &sites)]);
     assert_eq!(status(&gateway, "/.well-known/acme-challenge/a"), 200);
     assert_eq!(status(&gateway, "/.well-known/other"), 403);
-    assert_eq!(gateway.client().get("b.test", "/.well-known/acme-challenge/a").status, 403);
+    assert_eq!(
+        gateway
+            .client()
+            .get("b.test", "/.well-known/acme-challenge/a")
+            .status,
+        403
+    );
     assert_eq!(app.connections(), 0);
 }

@@ -43,11 +43,49 @@ const LINKS: [(&str, &str, &str); 5] = [
 
 /// Returns a request's path that some server would read as `path`.
 fn spell(rng: &mut Rng, path: &str) -> String {
-    const SEPARATORS: [&str; 11] = ["//", "/./", "/open/../", "/%2e/", "%2f", "%2F", "\\", "%5c", "/;a/", "/open/..;/", "%252f"];
-    const ENDS: [&str; 11] = ["/", "/.", "%00", ";a", "?a", "%20", ".", ".gz", "%3f", "%23", "/index.html"];
+    const SEPARATORS: [&str; 11] = [
+        "//",
+        "/./",
+        "/open/../",
+        "/%2e/",
+        "%2f",
+        "%2F",
+        "\\",
+        "%5c",
+        "/;a/",
+        "/open/..;/",
+        "%252f",
+    ];
+    const ENDS: [&str; 11] = [
+        "/",
+        "/.",
+        "%00",
+        ";a",
+        "?a",
+        "%20",
+        ".",
+        ".gz",
+        "%3f",
+        "%23",
+        "/index.html",
+    ];
 
-    let mut text = String::from(pick(rng, &["", "", "/app/..", "/alias", "/alias/..", "/same", "/.well-known/.."]));
-    let path = path.strip_suffix("index.html").filter(|_| rng.bool()).unwrap_or(path);
+    let mut text = String::from(pick(
+        rng,
+        &[
+            "",
+            "",
+            "/app/..",
+            "/alias",
+            "/alias/..",
+            "/same",
+            "/.well-known/..",
+        ],
+    ));
+    let path = path
+        .strip_suffix("index.html")
+        .filter(|_| rng.bool())
+        .unwrap_or(path);
     for byte in format!("/{path}").bytes() {
         match byte {
             b'/' if !text.is_empty() && one_in(rng, 3) => text += pick(rng, &SEPARATORS),
@@ -83,7 +121,9 @@ fn no_spelling_reaches_a_forbidden_file() {
             let path = pick(&mut rng, &paths);
             let target = spell(&mut rng, path);
             let coding = pick(&mut rng, &["gzip", "identity"]);
-            let head = format!("GET {target} HTTP/1.1\r\nHost: a.test\r\nAccept-Encoding: {coding}\r\n\r\n");
+            let head = format!(
+                "GET {target} HTTP/1.1\r\nHost: a.test\r\nAccept-Encoding: {coding}\r\n\r\n"
+            );
             let response = gateway.client().ask(head);
             match response.status {
                 200 if response.text() == "public" => served += 1,

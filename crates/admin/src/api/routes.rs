@@ -271,8 +271,16 @@ impl<'a> RouteDetails<'a> {
         };
         let details = |served: &'a ServedRoute| Self {
             route: RouteJson::new(host, served, clusters, &mut unhealthy),
-            place: served.route.owner.site().and_then(|key| configuration.sites.get(key).cloned()),
-            standby: served.route.fallback.as_ref().map(|key| describe_backend(key, clusters)),
+            place: served
+                .route
+                .owner
+                .site()
+                .and_then(|key| configuration.sites.get(key).cloned()),
+            standby: served
+                .route
+                .fallback
+                .as_ref()
+                .map(|key| describe_backend(key, clusters)),
             path_type: served.path_type(),
             conditions: served.conditions().map(condition_names).unwrap_or_default(),
             access_rules: RouteAccess::of(host, served).rules(&configuration.snapshot.settings),

@@ -339,7 +339,8 @@ impl<'a> Repairs<'a> {
             };
         }
 
-        if let Some(SitePlace { file, line }) = object.site().and_then(|key| self.0.sites.get(key)) {
+        if let Some(SitePlace { file, line }) = object.site().and_then(|key| self.0.sites.get(key))
+        {
             return Instructions {
                 text: format!("{action} in {object}, at line {line} of its file"),
                 code: format!("${{EDITOR:-vi}} +{line} {}", quote(&file.to_string_lossy())),

@@ -24,7 +24,9 @@ pub fn problems(examined: &OfflineGateway, own: &[PathBuf]) -> Vec<Diagnostic> {
         // Like a Service without endpoints, the folder may be missing only here, or only until a build.
         let message = format!("The folder {path} {fault}.");
         let finding = match fault {
-            FolderFault::Overlaps(_) | FolderFault::NotAFolder => Finding::error(Reason::FolderUnusable, message),
+            FolderFault::Overlaps(_) | FolderFault::NotAFolder => {
+                Finding::error(Reason::FolderUnusable, message)
+            }
             _ => Finding::warning(Reason::FolderUnusable, message),
         };
 

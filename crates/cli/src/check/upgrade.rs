@@ -61,7 +61,10 @@ pub(super) fn changes(examined: &OfflineGateway, diagnostics: &[Diagnostic]) -> 
                 messages.extend(of_annotations(examined, host, route, set));
                 messages.extend(of_logins(set, &route.policy));
                 messages.extend(since_0_7::of_identity_headers(route, set));
-                messages.extend(since_0_7::of_forward_auth(&snapshot.settings, &route.policy));
+                messages.extend(since_0_7::of_forward_auth(
+                    &snapshot.settings,
+                    &route.policy,
+                ));
                 messages.extend(since_0_7::of_site(examined, host, route, set));
             }
             if let Some((set, policy)) = gateway_guards(&examined.store, route) {

@@ -24,8 +24,8 @@ pub fn parse(words: &[String]) -> Result<Vec<SiteSpec>, String> {
     for [host, target] in pairs {
         let location =
             parse_location(host).map_err(|reason| format!("host {}: {reason}", quoted(host)))?;
-        let target = parse_target(target)
-            .map_err(|reason| format!("target of {location}: {reason}"))?;
+        let target =
+            parse_target(target).map_err(|reason| format!("target of {location}: {reason}"))?;
 
         if sites.iter().any(|site| site.location == location) {
             return Err(format!(
@@ -50,7 +50,10 @@ fn parse_target(text: &str) -> Result<SiteTarget, String> {
         return SiteTarget::parse(text);
     }
     if !Path::new(text).is_dir() {
-        return Err(format!("{} is not a folder. For a socket, write unix:/PATH", quoted(text)));
+        return Err(format!(
+            "{} is not a folder. For a socket, write unix:/PATH",
+            quoted(text)
+        ));
     }
     SiteTarget::folder(text, Path::new(""))
 }

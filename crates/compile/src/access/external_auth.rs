@@ -151,7 +151,10 @@ pub(crate) fn server(
         (Some(Endpoint::Name { host, port }), UrlAuthor::Tenant(settings)) => {
             guarded_endpoint(host.for_lookup(), *port, settings)?
         }
-        (Some(Endpoint::Resolved(_) | Endpoint::Unix(_) | Endpoint::Folder(_)), UrlAuthor::Tenant(_)) => {
+        (
+            Some(Endpoint::Resolved(_) | Endpoint::Unix(_) | Endpoint::Folder(_)),
+            UrlAuthor::Tenant(_),
+        ) => {
             return Err(ExternalNameError::Local);
         }
     };

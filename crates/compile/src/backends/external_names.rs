@@ -32,7 +32,9 @@ pub(crate) enum ExternalNameError {
          endpoints"
     )]
     SocketInCluster,
-    #[error("no object in a cluster can serve a folder of the gateway; use a Service with endpoints")]
+    #[error(
+        "no object in a cluster can serve a folder of the gateway; use a Service with endpoints"
+    )]
     FolderInCluster,
     #[error("a path cannot be the backend of a UDP service")]
     SocketForDatagrams,

@@ -45,7 +45,11 @@ pub struct OpenFile {
 
 impl OpenFile {
     pub fn new(file: File, is_local: bool, disk: &Disk) -> Self {
-        Self { file: Some(file.into()), is_local, disk: disk.clone() }
+        Self {
+            file: Some(file.into()),
+            is_local,
+            disk: disk.clone(),
+        }
     }
 }
 
@@ -72,7 +76,12 @@ pub struct FileBody {
 impl FileBody {
     pub fn new(file: OpenFile, mut parts: Vec<Part>) -> Self {
         parts.retain(|part| part.length() > 0);
-        Self { file, parts: parts.into(), buffer: BytesMut::new(), reading: None }
+        Self {
+            file,
+            parts: parts.into(),
+            buffer: BytesMut::new(),
+            reading: None,
+        }
     }
 
     /// Returns the number of bytes that were not returned yet.
@@ -107,7 +116,11 @@ impl FileBody {
 
     /// Reads the start of `range`: at once if the kernel has it in its cache.
     fn poll_read(&mut self, range: &Range<u64>, cx: &mut Context<'_>) -> Poll<io::Result<Bytes>> {
-        let OpenFile { file, is_local, disk } = &self.file;
+        let OpenFile {
+            file,
+            is_local,
+            disk,
+        } = &self.file;
         let file = file.as_ref().ok_or(ErrorKind::NotFound)?;
         let size = (range.end - range.start).min(buffers::read_size(MAX_READ) as u64) as usize;
         let position = range.start;

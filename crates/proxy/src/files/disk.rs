@@ -25,7 +25,12 @@ impl Disk {
         operation: impl FnOnce() -> T + Send + 'static,
     ) -> io::Result<T> {
         // The thread holds the permit, because it goes on after its client has left.
-        let permit = self.0.clone().acquire_owned().await.map_err(io::Error::other)?;
+        let permit = self
+            .0
+            .clone()
+            .acquire_owned()
+            .await
+            .map_err(io::Error::other)?;
         let run = move || {
             let _permit = permit;
             operation()

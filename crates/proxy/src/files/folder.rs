@@ -7,9 +7,7 @@ use std::sync::Arc;
 
 use portcullis_base::state_files;
 use portcullis_settings::Settings;
-use rustix::fs::{
-    AtFlags, CWD, Mode, OFlags, ResolveFlags, StatxFlags, fstatfs, openat2, statx,
-};
+use rustix::fs::{AtFlags, CWD, Mode, OFlags, ResolveFlags, StatxFlags, fstatfs, openat2, statx};
 
 /// The magic numbers of ext4, XFS, Btrfs, tmpfs, overlayfs, F2FS and ZFS. With others, such as NFS
 /// and FUSE, even opening a cached file can wait for a server.
@@ -141,5 +139,11 @@ fn identify(folder: &OwnedFd) -> io::Result<Identity> {
     let flags = AtFlags::EMPTY_PATH | AtFlags::STATX_DONT_SYNC;
     let it = statx(folder, c"", flags, StatxFlags::INO | StatxFlags::CTIME)?;
     let changed = it.stx_ctime;
-    Ok((it.stx_dev_major, it.stx_dev_minor, it.stx_ino, changed.tv_sec, changed.tv_nsec))
+    Ok((
+        it.stx_dev_major,
+        it.stx_dev_minor,
+        it.stx_ino,
+        changed.tv_sec,
+        changed.tv_nsec,
+    ))
 }

@@ -80,11 +80,21 @@ impl PublicFolder {
     /// Like [`Self::find`], but fails if the kernel's caches cannot answer.
     pub(super) fn find_cached(&self, path: &Path, wanted: &Wanted) -> io::Result<Found> {
         let root = self.reopen(path)?;
-        Search { folder: self, root: &root, may_block: false }.find(wanted)
+        Search {
+            folder: self,
+            root: &root,
+            may_block: false,
+        }
+        .find(wanted)
     }
 
     pub(super) fn find(&self, root: &OwnedFd, wanted: &Wanted) -> io::Result<Found> {
-        Search { folder: self, root, may_block: true }.find(wanted)
+        Search {
+            folder: self,
+            root,
+            may_block: true,
+        }
+        .find(wanted)
     }
 }
 
@@ -104,10 +114,12 @@ impl Search<'_> {
             self.open_file(path.join(INDEX))?
         } else {
             match self.open(path.clone())? {
-                Some(folder) if folder.metadata.is_dir() => match self.open_file(path.join(INDEX))? {
-                    Some(_) => return Ok(Found::Folder),
-                    None => None,
-                },
+                Some(folder) if folder.metadata.is_dir() => {
+                    match self.open_file(path.join(INDEX))? {
+                        Some(_) => return Ok(Found::Folder),
+                        None => None,
+                    }
+                }
                 other => other.filter(|it| it.metadata.is_file()),
             }
         };
@@ -164,7 +176,9 @@ impl Search<'_> {
         let file = match opened {
             Ok(descriptor) => File::from(descriptor),
             // `NXIO` is the error for a socket.
-            Err(Errno::NOENT | Errno::NOTDIR | Errno::NAMETOOLONG | Errno::NXIO) => return Ok(None),
+            Err(Errno::NOENT | Errno::NOTDIR | Errno::NAMETOOLONG | Errno::NXIO) => {
+                return Ok(None);
+            }
             Err(_) if !self.may_block => return Err(ErrorKind::WouldBlock.into()),
             Err(error) => return Err(error.into()),
         };
@@ -174,7 +188,14 @@ impl Search<'_> {
         let is_local = !self.may_block || is_local(&file)?;
         let metadata = file.metadata()?;
         own_paths.push(path.clone());
-        Ok(Some(Box::new(FoundFile { file, metadata, name: path, coding: None, own_paths, is_local })))
+        Ok(Some(Box::new(FoundFile {
+            file,
+            metadata,
+            name: path,
+            coding: None,
+            own_paths,
+            is_local,
+        })))
     }
 
     fn open_without_links(&self, path: &Path) -> Result<OwnedFd, Errno> {
@@ -184,7 +205,11 @@ impl Search<'_> {
         }
         // Without `NONBLOCK`, opening a named pipe would wait for a writer.
         let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK | OFlags::NOCTTY;
-        let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
+        let path = if path.as_os_str().is_empty() {
+            Path::new(".")
+        } else {
+            path
+        };
         openat2(self.root, path, flags, Mode::empty(), resolve)
     }
 

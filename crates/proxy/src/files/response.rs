@@ -31,7 +31,12 @@ pub struct FileResponse {
 
 impl FileResponse {
     /// `name` determines the media type. `coding` is that of a twin.
-    pub fn new(request: &Fields, name: &Path, coding: Option<&'static str>, file: &Metadata) -> Self {
+    pub fn new(
+        request: &Fields,
+        name: &Path,
+        coding: Option<&'static str>,
+        file: &Metadata,
+    ) -> Self {
         let length = file.len();
         let validators = Validators::of(file, coding);
         let mut response = Self {
@@ -82,7 +87,10 @@ impl FileResponse {
     fn set_multipart(&mut self, ranges: &[HttpRange], media_type: &str, length: u64) {
         let boundary = format!("{:032x}", fastrand::u128(..));
         self.status = StatusCode::PARTIAL_CONTENT;
-        self.set(&CONTENT_TYPE, &format!("multipart/byteranges; boundary={boundary}"));
+        self.set(
+            &CONTENT_TYPE,
+            &format!("multipart/byteranges; boundary={boundary}"),
+        );
         for range in ranges {
             let head = format!(
                 "\r\n--{boundary}\r\nContent-Type: {media_type}\r\nContent-Range: {}\r\n\r\n",
@@ -90,7 +98,8 @@ impl FileResponse {
             );
             self.parts.extend([Part::Text(head.into()), part(range)]);
         }
-        self.parts.push(Part::Text(format!("\r\n--{boundary}--\r\n").into()));
+        self.parts
+            .push(Part::Text(format!("\r\n--{boundary}--\r\n").into()));
     }
 
     fn set(&mut self, name: &HeaderName, value: &str) {
@@ -127,7 +136,10 @@ impl Validators {
 
     /// Evaluates the conditions in the order of RFC 9110, section 13.2.2.
     fn failed_precondition(&self, request: &Fields) -> Option<StatusCode> {
-        let is_expected = match (typed::<IfMatch>(request), typed::<IfUnmodifiedSince>(request)) {
+        let is_expected = match (
+            typed::<IfMatch>(request),
+            typed::<IfUnmodifiedSince>(request),
+        ) {
             (Some(tags), _) => tags.precondition_passes(&self.tag()?),
             (None, Some(since)) => self.modified.is_none_or(|at| since.precondition_passes(at)),
             (None, None) => true,
@@ -136,7 +148,10 @@ impl Validators {
             return Some(StatusCode::PRECONDITION_FAILED);
         }
 
-        let is_new = match (typed::<IfNoneMatch>(request), typed::<IfModifiedSince>(request)) {
+        let is_new = match (
+            typed::<IfNoneMatch>(request),
+            typed::<IfModifiedSince>(request),
+        ) {
             (Some(tags), _) => tags.precondition_passes(&self.tag()?),
             // As in nginx, the dates must be equal, because a rollback brings back an older file.
             (None, Some(since)) => self.modified.map(IfModifiedSince::from) != Some(since),
@@ -159,8 +174,11 @@ impl Validators {
         match HttpRange::parse_bytes(wanted.as_bytes(), length) {
             // Ranges that overlap could make the response many times larger than the file.
             Ok(ranges) => {
-                let total = ranges.iter().fold(0_u64, |sum, it| sum.saturating_add(it.length));
-                let is_useful = (1..=MAX_RANGES).contains(&ranges.len()) && (1..=length).contains(&total);
+                let total = ranges
+                    .iter()
+                    .fold(0_u64, |sum, it| sum.saturating_add(it.length));
+                let is_useful =
+                    (1..=MAX_RANGES).contains(&ranges.len()) && (1..=length).contains(&total);
                 is_useful.then_some(ranges)
             }
             Err(HttpRangeParseError::NoOverlap) if length > 0 => Some(Vec::new()),

@@ -92,7 +92,12 @@ pub fn select(
         .map(|(destination, _)| &*destination.route);
     context.plan_response(request, forwarding.ok());
     let (destination, rewritten) = selected?;
-    Ok(SelectedRoute { destination, rewritten, certificate, readings })
+    Ok(SelectedRoute {
+        destination,
+        rewritten,
+        certificate,
+        readings,
+    })
 }
 
 /// Like [`prepare`], if the backend is a folder. The result has the folder's response.
@@ -102,7 +107,13 @@ pub async fn prepare_for_folder<'a>(
     admitted: AccessProof,
     context: &mut RequestContext<'_>,
 ) -> Result<BackendRequest<'a>, Box<Refusal>> {
-    if let Some(Endpoint::Folder(folder)) = selected.destination.cluster.endpoints.first().map(|it| &**it) {
+    if let Some(Endpoint::Folder(folder)) = selected
+        .destination
+        .cluster
+        .endpoints
+        .first()
+        .map(|it| &**it)
+    {
         let response = file::respond(folder, &mut request, &selected, context).await?;
         selected.destination.response = Some(Box::new(response));
     }
@@ -120,7 +131,12 @@ pub fn prepare<'a>(
     admitted: AccessProof,
     context: &mut RequestContext<'_>,
 ) -> Result<BackendRequest<'a>, Box<Refusal>> {
-    let SelectedRoute { destination, rewritten, certificate, readings } = selected;
+    let SelectedRoute {
+        destination,
+        rewritten,
+        certificate,
+        readings,
+    } = selected;
     let policy = &destination.route.policy;
 
     // `RequestRules` writes the fields of header rules, authentication and snippets. Most routes

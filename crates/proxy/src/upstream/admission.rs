@@ -45,7 +45,9 @@ pub fn admit(
         match endpoint {
             Endpoint::Address(_) => {}
             Endpoint::Resolved(resolved) => guard.set_named(resolved.name()),
-            Endpoint::Name { .. } | Endpoint::Unix(_) | Endpoint::Folder(_) => guard.set_named(endpoint.clone()),
+            Endpoint::Name { .. } | Endpoint::Unix(_) | Endpoint::Folder(_) => {
+                guard.set_named(endpoint.clone())
+            }
         }
         decision.map_err(denied)?;
 

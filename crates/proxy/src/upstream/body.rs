@@ -191,9 +191,10 @@ impl<B: UploadBody> Body for ResponseBody<B> {
             }
             Self::Http1(body) => body.poll_frame(cx),
             Self::Http2(body) => body.poll_frame(cx),
-            Self::File(file) => file.poll_data(cx).map_ok(Frame::data).map_err(|error| {
-                UpstreamError::new(FailureReason::BodyTruncated).caused_by(error)
-            }),
+            Self::File(file) => file
+                .poll_data(cx)
+                .map_ok(Frame::data)
+                .map_err(|error| UpstreamError::new(FailureReason::BodyTruncated).caused_by(error)),
             Self::Buffered(buffered) => buffered.poll_frame(cx, |error| {
                 UpstreamError::new(FailureReason::BodyTruncated).caused_by(error)
             }),

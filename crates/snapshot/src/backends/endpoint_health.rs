@@ -67,7 +67,11 @@ pub struct HealthCheck {
 
 impl HealthCheck {
     pub fn of_folder() -> Self {
-        Self { path: PathAndQuery::from_static("/"), interval: Duration::from_secs(2), tls: false }
+        Self {
+            path: PathAndQuery::from_static("/"),
+            interval: Duration::from_secs(2),
+            tls: false,
+        }
     }
 }
 

@@ -90,7 +90,10 @@ impl CheckSchedule {
         if let Some(deployment) = &mut self.deployment {
             deployment.last_edit = now;
         } else if has_vanished {
-            self.deployment = Some(Deployment { started: now, last_edit: now });
+            self.deployment = Some(Deployment {
+                started: now,
+                last_edit: now,
+            });
         }
     }
 
@@ -99,7 +102,8 @@ impl CheckSchedule {
     }
 
     pub fn release_edits_if_due(&mut self, now: Instant) {
-        self.deployment.take_if(|deployment| deployment.end() <= now);
+        self.deployment
+            .take_if(|deployment| deployment.end() <= now);
     }
 
     /// Returns the file groups that have been missing too briefly to count as deleted.

@@ -343,7 +343,10 @@ fn header_lines(option: &str, value: &Element<'_>) -> Result<String, String> {
             let mut lines = String::new();
             for (name, value) in members(value) {
                 let Some(text) = scalars(name, value) else {
-                    return Err(format!("{} has no value; to remove the header, write \"\"", quoted(name)));
+                    return Err(format!(
+                        "{} has no value; to remove the header, write \"\"",
+                        quoted(name)
+                    ));
                 };
                 lines += &format!("{name}: {}\n", text.trim().replace(['\r', '\n'], " "));
             }

@@ -14,12 +14,24 @@ pub fn validate(option: &str, lines: &str) -> Result<(), String> {
     for line in lines.lines().filter(|line| !line.trim().is_empty()) {
         let name = line.split_once(':').map(|(name, _)| name.trim());
         let Some(name) = name.filter(|name| name.parse::<http::HeaderName>().is_ok()) else {
-            return Err("expected a map from header names to values, such as { X-Robots-Tag: noindex }".into());
+            return Err(
+                "expected a map from header names to values, such as { X-Robots-Tag: noindex }"
+                    .into(),
+            );
         };
 
         // The value can be a secret, so the message does not quote it.
-        let origin = SnippetOrigin::Annotation { namespace: "default", variables: &[] };
-        if Snippet::parse(&directives(option, line, false), BlockContext::Route, origin).is_err() {
+        let origin = SnippetOrigin::Annotation {
+            namespace: "default",
+            variables: &[],
+        };
+        if Snippet::parse(
+            &directives(option, line, false),
+            BlockContext::Route,
+            origin,
+        )
+        .is_err()
+        {
             return Err(format!(
                 "cannot set {}: the gateway writes this header itself, or a $ in its value starts no \
                  known variable",

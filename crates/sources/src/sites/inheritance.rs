@@ -138,7 +138,14 @@ pub fn resolve(
                     site.shares_service_of = (*first != entry.location).then(|| first.clone());
                     let lines = lines(&whole, entry, is_one_file);
                     let copies = copies.remove(&entry.location).unwrap_or_default();
-                    visit(file, Ok(ResolvedSite { site, lines, copies }));
+                    visit(
+                        file,
+                        Ok(ResolvedSite {
+                            site,
+                            lines,
+                            copies,
+                        }),
+                    );
                 }
                 // An inherited mistake is reported only at the entry that has it.
                 Err(mistake) if mistake.option.is_empty() || entry.has(&mistake.option) => {
@@ -394,7 +401,9 @@ fn site(entry: &SiteEntry) -> Result<SiteSpec, SiteMistake> {
             let message = "a site has either to or files: give one of them a path of its own";
             return Err(entry.mistake("files", Reason::InvalidValue, message));
         }
-        (Some(text), None) => targets(text).map_err(|it| entry.mistake("to", Reason::InvalidValue, it))?,
+        (Some(text), None) => {
+            targets(text).map_err(|it| entry.mistake("to", Reason::InvalidValue, it))?
+        }
         (None, Some(folder)) => {
             let target = SiteTarget::folder(folder, Path::new("/"));
             vec![target.map_err(|it| entry.mistake("files", Reason::InvalidValue, it))?]

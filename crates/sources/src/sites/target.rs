@@ -64,8 +64,13 @@ impl SiteTarget {
         // `..` stays, because it may follow a link.
         let path = std::path::absolute(base.join(folder)).map_err(|error| error.to_string())?;
         let path = PathBuf::from_iter(path.components());
-        let path = path.to_str().ok_or("the folder's path is not UTF-8: rename it")?;
-        Ok(Self { path: Some(format!("files:{path}")), ..Self::parse_url("80")? })
+        let path = path
+            .to_str()
+            .ok_or("the folder's path is not UTF-8: rename it")?;
+        Ok(Self {
+            path: Some(format!("files:{path}")),
+            ..Self::parse_url("80")?
+        })
     }
 
     /// Whether `text` names a folder. A bare word only does if it exists, and if it cannot be a port

@@ -77,7 +77,9 @@ const FILE: ValueReader<Arc<Path>> = ValueReader {
         let path = value.text.trim_start_matches("./").trim_start_matches('/');
         let is_name = |name: &str| !name.is_empty() && !name.starts_with('.');
         let is_valid = path.split('/').all(is_name) && !path.contains(char::is_control);
-        is_valid.then(|| Path::new(path).into()).ok_or(InvalidValue::Value)
+        is_valid
+            .then(|| Path::new(path).into())
+            .ok_or(InvalidValue::Value)
     },
 };
 

@@ -448,7 +448,10 @@ fn decode_listeners(
         // An API server refuses both kinds of twins, so only a folder can have them.
         let place = ["port", "protocol", "hostname"].map(|key| item.element().get(key));
         let twin = if !names.insert(listener.name.clone()) {
-            Some((Reason::InvalidName, "another listener has the same name: rename this one"))
+            Some((
+                Reason::InvalidName,
+                "another listener has the same name: rename this one",
+            ))
         } else if !places.insert(place) {
             let message = "another listener has the same port, protocol and hostname: give this one a \
                            hostname, or add its certificateRefs to the other";

@@ -13,8 +13,8 @@ use portcullis_base::fair_queue::in_turns;
 use portcullis_base::names::kind::Kind;
 use portcullis_compile::report::{CompileReport, ReportSubject};
 use portcullis_sources::origins::FileOrigins;
-use portcullis_store::batch::SitePlaces;
 use portcullis_sources::{Batch, FileDiagnostics, ObjectDiagnostics};
+use portcullis_store::batch::SitePlaces;
 use portcullis_store::manifest::has_manifest_extension;
 use portcullis_telemetry::logging::{IN_BULK, MAX_IN_BULK};
 

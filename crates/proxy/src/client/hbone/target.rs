@@ -164,7 +164,10 @@ fn check_endpoints(
             .iter()
             .filter_map(|endpoint| match **endpoint {
                 Endpoint::Address(address) => Some(address),
-                Endpoint::Name { .. } | Endpoint::Resolved(_) | Endpoint::Unix(_) | Endpoint::Folder(_) => None,
+                Endpoint::Name { .. }
+                | Endpoint::Resolved(_)
+                | Endpoint::Unix(_)
+                | Endpoint::Folder(_) => None,
             })
     };
     if addresses().any(|address| local_ports.is_own(address)) {

@@ -529,7 +529,10 @@ fn fields_for(
         ("x-sent-from", text(SENDER)),
         // Services that were written for Caddy and Traefik decide by these fields, so the client
         // must never supply them. The path is canonical, so `/public/../admin` is not public.
-        ("x-forwarded-uri", unless_nginx(&with_query(request.path(), request.uri().query()))),
+        (
+            "x-forwarded-uri",
+            unless_nginx(&with_query(request.path(), request.uri().query())),
+        ),
         ("x-forwarded-method", unless_nginx(values.method.as_str())),
     ] {
         writer.set(&HeaderName::from_static(name), value);

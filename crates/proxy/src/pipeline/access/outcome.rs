@@ -52,7 +52,8 @@ impl AuthChallenge {
     /// redirect.
     pub fn into_refusal(self, grpc: Option<&HeaderValue>) -> Box<Refusal> {
         if let (Some(page), None) = (self.sign_in, grpc) {
-            let mut redirect = responses::redirect(self.sign_in_status.unwrap_or(StatusCode::FOUND), page);
+            let mut redirect =
+                responses::redirect(self.sign_in_status.unwrap_or(StatusCode::FOUND), page);
             if let Some(cookies) = self.cookies {
                 redirect = responses::with_cookies(redirect, cookies);
             }

@@ -123,7 +123,13 @@ pub fn admit_to_folder(
     cluster: &Cluster,
 ) -> Result<(), UpstreamError> {
     for folder in &cluster.endpoints {
-        admit(&connection.pipeline.worker, guard, cluster, BackendLink::Direct, folder)?;
+        admit(
+            &connection.pipeline.worker,
+            guard,
+            cluster,
+            BackendLink::Direct,
+            folder,
+        )?;
     }
     Ok(())
 }

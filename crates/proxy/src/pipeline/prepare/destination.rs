@@ -406,7 +406,8 @@ fn find_cluster<'s>(
             record.count_standby(route);
             return Ok(fallback);
         }
-        *standby = (route.fails_over() && fallback.is_usable() && !fallback.is_folder).then(|| fallback.clone());
+        *standby = (route.fails_over() && fallback.is_usable() && !fallback.is_folder)
+            .then(|| fallback.clone());
     }
     own.ok_or_else(|| Refusal::new(Reason::NoBackend, "the backend Service is not known yet"))
 }

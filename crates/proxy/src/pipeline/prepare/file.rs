@@ -38,14 +38,21 @@ pub async fn respond(
 ) -> Result<FolderResponse, Box<Refusal>> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         let mut response = plain(StatusCode::METHOD_NOT_ALLOWED);
-        response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+        response
+            .headers_mut()
+            .insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
         return Ok(response);
     }
 
     let route = &selected.destination.route;
-    let rewritten = selected.rewritten.as_ref().and_then(|it| it.target.as_ref());
+    let rewritten = selected
+        .rewritten
+        .as_ref()
+        .and_then(|it| it.target.as_ref());
     let path = match rewritten {
-        Some(target) => canonical_path(target.path()).map_err(|it| Refusal::bad_request(it.to_string()))?,
+        Some(target) => {
+            canonical_path(target.path()).map_err(|it| Refusal::bad_request(it.to_string()))?
+        }
         None => request.path().to_owned().into(),
     };
 
@@ -55,7 +62,9 @@ pub async fn respond(
 
     let mut twins = smallvec::SmallVec::from_iter(TWINS);
     twins.retain(|(coding, _)| accepted::weight_of(request.headers(), coding) > 0);
-    twins.sort_by_key(|(coding, _)| std::cmp::Reverse(accepted::weight_of(request.headers(), coding)));
+    twins.sort_by_key(|(coding, _)| {
+        std::cmp::Reverse(accepted::weight_of(request.headers(), coding))
+    });
     let wanted = Wanted {
         path: file_path(&path),
         is_folder: path.ends_with('/') && !lacks_slash,
@@ -66,7 +75,10 @@ pub async fn respond(
     let pipeline = &context.connection.pipeline;
     let now = pipeline.worker.deadlines.now();
     let served = pipeline.folders.get(folder, now);
-    let found = match served.find(folder, wanted, &context.settings.settings, now).await {
+    let found = match served
+        .find(folder, wanted, &context.settings.settings, now)
+        .await
+    {
         Ok(Found::File(found)) => *found,
         Ok(Found::Folder) => return Ok(add_slash(request)),
         Ok(Found::Nothing) => return Ok(plain(StatusCode::NOT_FOUND)),
@@ -75,7 +87,10 @@ pub async fn respond(
         }
         Err(error) => {
             tracing::debug!(folder, %error, "cannot read the folder");
-            return Err(Refusal::new(Reason::FolderUnavailable, "the site's folder cannot be read"));
+            return Err(Refusal::new(
+                Reason::FolderUnavailable,
+                "the site's folder cannot be read",
+            ));
         }
     };
     let file = OpenFile::new(found.file, found.is_local, served.disk());
@@ -84,8 +99,16 @@ pub async fn respond(
         pass_own_guards(&found.own_paths, &path, request, selected, context).await?;
     }
 
-    let FileResponse { status, fields, parts } =
-        FileResponse::new(request.headers(), &found.name, found.coding, &found.metadata);
+    let FileResponse {
+        status,
+        fields,
+        parts,
+    } = FileResponse::new(
+        request.headers(),
+        &found.name,
+        found.coding,
+        &found.metadata,
+    );
     let body = if parts.is_empty() || request.method() == Method::HEAD {
         ResponseBody::Empty
     } else {
@@ -133,7 +156,11 @@ async fn pass_own_guards(
 fn add_slash(request: &ClientRequest<'_>) -> FolderResponse {
     let mut response = plain(StatusCode::MOVED_PERMANENTLY);
     let location = with_query(&format!("{}/", request.path()), request.uri().query());
-    response.headers_mut().extend(HeaderValue::try_from(location).ok().map(|it| (LOCATION, it)));
+    response.headers_mut().extend(
+        HeaderValue::try_from(location)
+            .ok()
+            .map(|it| (LOCATION, it)),
+    );
     response
 }
 
@@ -142,6 +169,8 @@ fn plain(status: StatusCode) -> FolderResponse {
     let mut response = Response::new(bytes::Bytes::from(format!("{status}\n")).into());
     *response.status_mut() = status;
     let text = HeaderValue::from_static("text/plain; charset=utf-8");
-    response.headers_mut().insert(http::header::CONTENT_TYPE, text);
+    response
+        .headers_mut()
+        .insert(http::header::CONTENT_TYPE, text);
     response
 }

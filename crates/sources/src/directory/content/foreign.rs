@@ -5,7 +5,16 @@ use portcullis_store::manifest::ManifestDocument;
 use portcullis_store::objects::Element;
 
 /// The keys of manifests, site files, encrypted files and compiled policies.
-const OWN_KEYS: [&str; 8] = ["apiVersion", "kind", "metadata", "spec", "sites", "sops", "scope", "groups"];
+const OWN_KEYS: [&str; 8] = [
+    "apiVersion",
+    "kind",
+    "metadata",
+    "spec",
+    "sites",
+    "sops",
+    "scope",
+    "groups",
+];
 
 /// Whether `document` was plainly not written for the gateway. Plain text and flat YAML can be what
 /// is left of a damaged manifest, so they do not count.

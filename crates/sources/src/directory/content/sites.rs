@@ -37,7 +37,9 @@ pub fn expand_sites(
         for copy in resolved.copies {
             let object = ObjectRef::new(Kind::Ingress, &name);
             let warning = defined_again(object, files[copy].0);
-            decoder.diagnostics.push(at_line(warning, resolved.lines.entry));
+            decoder
+                .diagnostics
+                .push(at_line(warning, resolved.lines.entry));
         }
         decoder.content.site_lines.push((name, resolved.lines));
     });

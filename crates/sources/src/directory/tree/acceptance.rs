@@ -36,7 +36,10 @@ impl Tree {
                 && !findings.values().any(DecodedFiles::is_refused);
 
             let is_deploying = self.schedule.holds_edits()
-                || self.schedule.missing().any(|place| self.has_configuration(place));
+                || self
+                    .schedule
+                    .missing()
+                    .any(|place| self.has_configuration(place));
             if is_valid && is_deploying {
                 self.apply_data(&conflicts);
                 self.save();
@@ -278,7 +281,11 @@ impl Tree {
     /// Withdraws the equal copies of a password file that is in use and has been edited, so that they
     /// keep no removed user in. Returns `false` if the file is not in use.
     fn displace_copies(&mut self, place: &Arc<RankedFileGroup>) -> bool {
-        let Some((id, _)) = self.units.get(place).and_then(|it| it.objects.first().cloned()) else {
+        let Some((id, _)) = self
+            .units
+            .get(place)
+            .and_then(|it| it.objects.first().cloned())
+        else {
             return false;
         };
         for (copy, _) in self.objects.all(&id).to_vec() {

@@ -79,7 +79,8 @@ impl Tree {
             .unwrap_or_default();
         let is_settings =
             SETTINGS_FILES.contains(&name) && path.parent() == Some(self.roots.path(place.root));
-        let has_own_rules = !content.mentions_kind && (is_settings || content::is_kustomization(path));
+        let has_own_rules =
+            !content.mentions_kind && (is_settings || content::is_kustomization(path));
         content.broken
             && (content.is_foreign || has_own_rules)
             && self

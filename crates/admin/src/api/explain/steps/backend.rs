@@ -111,7 +111,9 @@ impl Steps<'_> {
         }
 
         match cluster.endpoints.first().map(|endpoint| &**endpoint) {
-            Some(path @ (Endpoint::Unix(_) | Endpoint::Folder(_))) => format!("The backend is {path}."),
+            Some(path @ (Endpoint::Unix(_) | Endpoint::Folder(_))) => {
+                format!("The backend is {path}.")
+            }
             _ => format!(
                 "The backend has {}.",
                 plural(cluster.endpoints.len(), "ready endpoint")

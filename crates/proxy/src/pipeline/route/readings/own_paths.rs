@@ -28,12 +28,24 @@ pub fn missing_guards(
     let Some(host) = matching::find(request, snapshot).0.rules else {
         return Ok(None);
     };
-    let served = ServedRequest { request, snapshot, host, rule: route, forwarding: None, scripted: None };
+    let served = ServedRequest {
+        request,
+        snapshot,
+        host,
+        rule: route,
+        forwarding: None,
+        scripted: None,
+    };
     if !served.belongs_to(path, service) {
         return Ok(None);
     }
 
-    let denied = || Refusal::new(Reason::Forbidden, "the file has access rules: request its own path");
+    let denied = || {
+        Refusal::new(
+            Reason::Forbidden,
+            "the file has access rules: request its own path",
+        )
+    };
     let reached = served.simulate(path);
     if reached.is_blocked() || served.other_covering(path).is_some() {
         return Err(denied());
@@ -44,7 +56,10 @@ pub fn missing_guards(
         SimulatedRouting::GuardedBySetting | SimulatedRouting::Answered(_) => return Err(denied()),
     };
 
-    let mut missing = rule.guards().filter(|guard| !route.has_guard(*guard)).peekable();
+    let mut missing = rule
+        .guards()
+        .filter(|guard| !route.has_guard(*guard))
+        .peekable();
     let is_same_host = ptr::eq(own_host, &**host);
     if missing.peek().is_none() && is_same_host {
         return Ok(None);
@@ -59,5 +74,8 @@ pub fn missing_guards(
     {
         return Err(denied());
     }
-    Ok(Some(CoveringRule { route: for_guard_pass(rule, route).into(), scripted: Box::default() }))
+    Ok(Some(CoveringRule {
+        route: for_guard_pass(rule, route).into(),
+        scripted: Box::default(),
+    }))
 }
