@@ -5,13 +5,17 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use ahash::HashMap;
-use portcullis_base::diagnostics::{Diagnostic, FilePosition, ObjectRef, TARGET_ANNOTATIONS};
+use portcullis_base::diagnostics::{
+    Diagnostic, FilePosition, ObjectRef, Reason, Repair, TARGET_ANNOTATIONS,
+};
+use portcullis_base::names::object::site_name;
 use portcullis_store::batch::{SiteLines, SitePlace, SitePlaces};
 use portcullis_store::objects::{Kind, ObjectName};
 
 pub use portcullis_store::batch::ObjectOrigin;
 
 use super::directory::file_group::FileGroup;
+use crate::sites::STANDBY;
 
 /// The file that defines each object, and the lines of each site.
 #[derive(Debug, Default)]
@@ -82,7 +86,11 @@ impl FileOrigins {
         let Some(site) = diagnostic.object.as_ref().filter(|it| it.site().is_some()) else {
             return diagnostic;
         };
-        let lines = self.sites.get(&site.id);
+        // The object can also be the site's Service, which has a longer name.
+        let key = site.site().unwrap_or_default();
+        let lines = self
+            .sites
+            .get(&ObjectName::new(site.namespace.clone(), site_name(key)));
 
         let written = |name: &str| lines?.options.iter().find(|(option, _)| option == name);
         let name = match diagnostic.annotation() {
@@ -94,6 +102,16 @@ impl FileOrigins {
         let option = written(name).or_else(|| written(renamed?.0));
 
         diagnostic.field = option.map_or(name, |(option, _)| option).to_owned();
+
+        // A standby that is no target is looked up as a Service, which its author rarely means.
+        let is_unknown =
+            [Reason::ServiceNotFound, Reason::InvalidAnnotation].contains(&diagnostic.reason);
+        if diagnostic.field == STANDBY && is_unknown && !diagnostic.effect.closes() {
+            diagnostic.detail =
+                "there is no such standby: write a port, HOST:PORT, a URL or unix:/PATH".into();
+            diagnostic.repair = Repair::Correct;
+        }
+
         match option.map(|(_, line)| *line).or(lines.map(|it| it.entry)) {
             Some(line) => at_line(diagnostic, line),
             None => diagnostic,

@@ -36,7 +36,7 @@ const TIMEOUTS: [(&str, &str); 3] = [
 ];
 
 /// The option that names a standby, as a Service or as a target.
-const STANDBY: &str = "default-backend";
+pub(crate) const STANDBY: &str = "default-backend";
 
 /// A location with its targets and all options that apply to it.
 pub struct SiteSpec {

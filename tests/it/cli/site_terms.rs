@@ -16,15 +16,11 @@ use crate::slips::edits::{Mistake, Slip};
 use crate::slips::{self, Line};
 
 /// The words of the generated objects. Reasons such as `InvalidAnnotation` are documented names.
-const GENERATED: [&str; 13] = [
+const GENERATED: [&str; 9] = [
     "Ingress ",
     "Ingress.",
     "Ingresses",
     " annotation",
-    " Secret",
-    " Service",
-    "namespace",
-    "default/",
     "backend.service",
     "portcullis.dev/",
     "parentRefs",
@@ -32,12 +28,21 @@ const GENERATED: [&str; 13] = [
     "site:",
 ];
 
+/// These may only appear for the few options that name an object from a manifest.
+const OF_OBJECTS: [&str; 4] = [" Secret", " Service", "namespace", "default/"];
+
+fn foreign_term(text: &str) -> Option<&'static str> {
+    let text = text.replace("503 Service Unavailable", "");
+    GENERATED
+        .into_iter()
+        .chain(OF_OBJECTS)
+        .find(|term| text.contains(term))
+}
+
 #[track_caller]
 fn assert_no_generated_terms(text: &str) {
     for line in text.lines() {
-        let line = line.replace("503 Service Unavailable", "");
-        let found = GENERATED.iter().find(|term| line.contains(**term));
-        assert_eq!(found, None, "{line}");
+        assert_eq!(foreign_term(line), None, "{line}");
     }
 }
 
@@ -173,7 +178,10 @@ fn each_slip_is_reported_with_its_line_and_in_the_terms_of_the_file() {
             for found in findings(&slip.manifest) {
                 let message = found["message"].as_str().unwrap();
                 let text = format!("{} {message}", found["field"].as_str().unwrap_or_default());
-                if GENERATED.iter().any(|term| text.contains(term)) || !found["line"].is_number() {
+                let is_about_sites = !found["file"]
+                    .as_str()
+                    .is_some_and(|it| it.ends_with(".pem"));
+                if foreign_term(&text).is_some() || is_about_sites && !found["line"].is_number() {
                     wrong.insert(text, slip.varied_line.clone());
                 }
                 reported += 1;

@@ -49,7 +49,7 @@ fn files_of_other_programs_are_skipped_with_a_warning() {
 #[test]
 fn what_may_be_a_damaged_manifest_refuses_the_folder() {
     for text in [
-        "sites:\n  a.test/admin: {to: 1}\n",
+        "knd: Sites\nsites:\n  a.test/admin: {to: 1}\n",
         "a.test/admin:\n  auth-secret: users.htpasswd\n",
         "knd: Sites\nsits:\n  a.test/admin:\n    auth-secret: users.htpasswd\n",
         "metadata:\n  name: a\n",

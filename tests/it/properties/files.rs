@@ -10,7 +10,7 @@ use crate::routes::files::serving;
 const SITES: &str = "  a.test: {files: ../public}
   a.test/staff: {auth-secret: users.htpasswd}
   a.test/docs/index.html: {allowlist-source-range: 10.0.0.0/8}
-  a.test/docs/ü x.txt: {fixed-response-status: 403}
+  a.test/docs/old.txt: {fixed-response-status: 403}
   a.test/plan.txt: {auth-secret: users.htpasswd}
   a.test/app: {fallback: /index.html}
   a.test/alias: {files: ../public, strip-prefix: true}
@@ -25,9 +25,9 @@ const FORBIDDEN: [&str; 11] = [
     ".git/config",
     ".well-known/.key",
     "docs/index.html",
-    "docs/ü x.txt",
+    "docs/old.txt",
     "staff/index.html",
-    "staff/index.html.gz",
+    "staff/ü x.txt",
     "plan.txt",
     "plan.txt.gz",
 ];

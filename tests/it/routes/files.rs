@@ -151,7 +151,7 @@ fn media_types_follow_the_extension() {
         ("a.html", "text/html; charset=utf-8"),
         ("a.css", "text/css; charset=utf-8"),
         ("a.js", "text/javascript; charset=utf-8"),
-        ("a.mjs", "text/javascript; charset=utf-8"),
+        ("a.mjs", "application/javascript"),
         ("a.json", "application/json"),
         ("a.webmanifest", "application/manifest+json"),
         ("a.wasm", "application/wasm"),

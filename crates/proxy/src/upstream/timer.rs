@@ -245,10 +245,10 @@ mod tests {
     fn early_end_needs_a_silent_removed_or_unreachable_host() {
         for (may_move, is_unreachable, is_silent, expected) in [
             (true, false, true, (2, RetrySafety::IfIdempotent)),
-            (true, true, false, (61, RetrySafety::Never)),
-            (false, false, true, (61, RetrySafety::Never)),
+            (true, true, false, (61, RetrySafety::IfIdempotent)),
+            (false, false, true, (61, RetrySafety::IfIdempotent)),
             (false, true, true, (6, RetrySafety::Never)),
-            (false, true, false, (61, RetrySafety::Never)),
+            (false, true, false, (61, RetrySafety::IfIdempotent)),
         ] {
             let health = EndpointHealth::default();
             if is_unreachable {

@@ -100,7 +100,7 @@ impl fmt::Display for FailClosed {
             }
             FailClosedCause::Annotation(name) => {
                 let fault = match (name.ends_with("-secret"), is_site) {
-                    (true, true) => "names a file or a Secret that is missing or cannot be used",
+                    (true, true) => "names something that is missing or cannot be used",
                     (true, false) => "names a Secret that is missing or cannot be used here",
                     (false, _) => "is invalid or not supported",
                 };

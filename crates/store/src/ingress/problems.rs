@@ -94,8 +94,12 @@ pub(super) fn check_missing_backends(ingress: &Ingress, set: &RouteSet) -> Vec<D
             path: path.index,
         }
         .to_string();
-        let message = "The path has no backend. Add backend.service, or \
-                       an annotation such as permanent-redirect or fixed-response-status.";
+        let message = if set.object().site().is_some() {
+            "The site has no target, and the option for its response is invalid."
+        } else {
+            "The path has no backend. Add backend.service, or an annotation such as \
+             permanent-redirect or fixed-response-status."
+        };
         Diagnostic::new(
             Severity::Error,
             set.object(),

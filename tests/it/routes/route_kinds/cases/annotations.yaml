@@ -365,7 +365,7 @@ cases:
     service: empty
     steps: [{has: ["other> host: standby.example"]}]
   standby-name:
-    base: {backend-protocol: HTTPS, default-backend: deep}
+    base: {backend-protocol: HTTPS, default-backend: deep, proxy-ssl-secret: ca, proxy-ssl-verify-depth: "2"}
     with: {default-backend-ssl-name: backend.example}
     service: empty
     steps: [{has: ["deep> sni [backend.example]"]}]
