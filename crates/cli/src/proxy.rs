@@ -516,6 +516,7 @@ impl ProxyArgs {
                 .collect(),
             local_ca: self.uses_local_ca(sites),
             variables: environment_hash(),
+            version: env!("CARGO_PKG_VERSION").into(),
         }
     }
 

@@ -83,7 +83,9 @@ impl Serve {
         match supervisor::run(arguments, logging.clone(), shutdown) {
             Ok(code) => Ok(code),
             Err(error) => {
-                tracing::error!("not started: {}", with_causes(&error));
+                for problem in with_causes(&error).lines() {
+                    tracing::error!("not started: {problem}");
+                }
                 Ok(ExitCode::FAILURE)
             }
         }

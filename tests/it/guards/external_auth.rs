@@ -403,3 +403,22 @@ fn a_redirect_of_the_service_reaches_the_visitor_except_as_ingress_nginx() {
     }
     assert_eq!(backend.connections(), 0);
 }
+
+#[test]
+fn a_cached_decision_is_not_made_for_one_path() {
+    let (backend, auth) = (Backend::echo(), service());
+    let url = format!("http://{}/", auth.address());
+    let annotations = [("auth-url", &*url), ("auth-cache-key", "$http_cookie")];
+    let gateway = Setup::new()
+        .service("web", &[backend.address()])
+        .ingress(&ingress("a", &annotations))
+        .start();
+
+    request(
+        &gateway,
+        "a.example",
+        "/public",
+        "Cookie: a=b\r\nX-Forwarded-Uri: /public\r\n",
+    );
+    assert_eq!(auth.only_request().field("x-forwarded-uri"), None);
+}

@@ -54,6 +54,7 @@ fn what_may_be_a_damaged_manifest_refuses_the_folder() {
         "knd: Sites\nsits:\n  a.test/admin:\n    auth-secret: users.htpasswd\n",
         "metadata:\n  name: a\n",
         "a.test: 3000\n",
+        "a.test:\n  to: 3000\n",
         "404: Not Found\n",
     ] {
         let output = check(&[("sites.yaml", SITE), ("b.yaml", text)], &["."]);

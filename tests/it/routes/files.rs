@@ -140,8 +140,26 @@ fn a_fallback_replaces_missing_files_and_a_prefix_can_be_stripped() {
             ("/manual", 301, "/manual/"),
             ("/manual/", 200, "docs"),
             ("/manual/other", 404, "404"),
-            ("/.env", 404, "404"),
+            ("/search/.net", 200, "app"),
+            ("/search/a%2Fb", 200, "app"),
         ],
+    );
+}
+
+#[test]
+fn a_missing_file_gets_the_error_page_and_is_not_cacheable() {
+    let sites = "  a.test: {files: ../public, response-headers: {Cache-Control: immutable}}";
+    let gateway = serving(sites, &[("404.html", "lost"), ("a.js", "")]);
+    let missing = ask(
+        &gateway,
+        "GET /b.js",
+        "Range: bytes=0-1\r\nIf-None-Match: *\r\n",
+    );
+    assert_eq!((missing.status, &*missing.text()), (404, "lost"));
+    assert_eq!(missing.field("cache-control"), None);
+    assert_eq!(
+        ask(&gateway, "GET /a.js", "").field("cache-control"),
+        Some("immutable")
     );
 }
 

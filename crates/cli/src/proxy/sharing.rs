@@ -6,7 +6,7 @@
 //! command is killed.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{IpAddr, Shutdown};
 use std::os::fd::AsRawFd;
@@ -47,6 +47,9 @@ pub struct GatewayOptions {
     pub local_ca: bool,
     /// A hash of the settings in the environment, which can restrict access.
     pub variables: String,
+    /// Another version may not know all annotations of the sites.
+    #[serde(default)]
+    pub version: String,
 }
 
 impl GatewayOptions {
@@ -57,6 +60,8 @@ impl GatewayOptions {
             != (&running.acme_email, &running.acme_directory)
         {
             Some("it has another --acme-email or --acme-directory")
+        } else if self.version != running.version {
+            Some("it runs another version")
         } else if self.addresses != running.addresses {
             Some("it has another --bind-address")
         } else if self.variables != running.variables {
@@ -172,7 +177,8 @@ impl SharingServer {
             .and_then(|members| members.remove(&number))
             .is_some();
         if removed {
-            fs::remove_file(self.file(number))?;
+            // A deleted manifest would make all edits wait, as during a deployment.
+            self.write(number, "# The command has exited.\n")?;
         }
         Ok(())
     }
@@ -199,13 +205,15 @@ impl SharingServer {
             )));
         }
 
-        state_files::stage(&self.manifests, manifests.as_bytes())?.persist(self.file(number))?;
+        self.write(number, &manifests)?;
         members.insert(number, JoinedCommand { hosts, connection });
         Ok(())
     }
 
-    fn file(&self, number: u64) -> PathBuf {
-        self.manifests.join(format!("proxy-{number}.yaml"))
+    fn write(&self, number: u64, manifests: &str) -> io::Result<()> {
+        let file = self.manifests.join(format!("proxy-{number}.yaml"));
+        state_files::stage(&self.manifests, manifests.as_bytes())?.persist(file)?;
+        Ok(())
     }
 
     fn members(&self) -> MutexGuard<'_, Option<BTreeMap<u64, JoinedCommand>>> {
@@ -308,7 +316,7 @@ mod tests {
         };
         assert!(add("b.test", MAX_MESSAGE).is_err());
         let _added = add("b.test", 100_000).unwrap();
-        assert_eq!(fs::read_dir(server.manifests()).unwrap().count(), 2);
+        assert_eq!(std::fs::read_dir(server.manifests()).unwrap().count(), 2);
         server.close();
         assert!(
             SharingClient::connect(folder.path()).is_err(),

@@ -17,6 +17,8 @@ use smallvec::SmallVec;
 use super::folder::{PublicFolder, is_local};
 
 const INDEX: &str = "index.html";
+/// The page for missing files, as generators of static sites write it.
+const NOT_FOUND: &str = "404.html";
 /// The content codings of precompressed twins, each with its file extension.
 pub const TWINS: [(&str, &str); 3] = [("br", "br"), ("zstd", "zst"), ("gzip", "gz")];
 /// The characters of a file's name that would mean something else in a URL.
@@ -35,6 +37,8 @@ pub struct Wanted {
 
 pub enum Found {
     File(Box<FoundFile>),
+    /// The file is missing, and this is the folder's page for that.
+    ErrorPage(Box<FoundFile>),
     /// The path is a folder with an index, and lacks the final slash.
     Folder,
     Nothing,
@@ -106,14 +110,10 @@ struct Search<'a> {
 
 impl Search<'_> {
     fn find(&self, wanted: &Wanted) -> io::Result<Found> {
-        let Some(path) = &wanted.path else {
-            return Ok(Found::Nothing);
-        };
-
-        let mut found = if wanted.is_folder {
-            self.open_file(path.join(INDEX))?
-        } else {
-            match self.open(path.clone())? {
+        let mut found = match &wanted.path {
+            None => None,
+            Some(path) if wanted.is_folder => self.open_file(path.join(INDEX))?,
+            Some(path) => match self.open(path.clone())? {
                 Some(folder) if folder.metadata.is_dir() => {
                     match self.open_file(path.join(INDEX))? {
                         Some(_) => return Ok(Found::Folder),
@@ -121,13 +121,14 @@ impl Search<'_> {
                     }
                 }
                 other => other.filter(|it| it.metadata.is_file()),
-            }
+            },
         };
         if let (None, Some(fallback)) = (&found, &wanted.fallback) {
             found = self.open_file(fallback.to_path_buf())?;
         }
         let Some(mut found) = found else {
-            return Ok(Found::Nothing);
+            let page = self.open_file(NOT_FOUND.into())?;
+            return Ok(page.map_or(Found::Nothing, Found::ErrorPage));
         };
 
         for (coding, extension) in &wanted.twins {

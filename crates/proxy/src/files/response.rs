@@ -84,6 +84,18 @@ impl FileResponse {
         response
     }
 
+    /// Returns the whole file as an error page, to which no condition or range applies.
+    pub fn not_found(name: &Path, file: &Metadata) -> Self {
+        let mut response = Self {
+            status: StatusCode::NOT_FOUND,
+            fields: Fields::with_capacity(4, 64),
+            parts: vec![Part::File(0..file.len())],
+        };
+        response.set(&CONTENT_TYPE, &media_type(name));
+        response.set(&CONTENT_LENGTH, itoa::Buffer::new().format(file.len()));
+        response
+    }
+
     fn set_multipart(&mut self, ranges: &[HttpRange], media_type: &str, length: u64) {
         let boundary = format!("{:032x}", fastrand::u128(..));
         self.status = StatusCode::PARTIAL_CONTENT;

@@ -8,6 +8,9 @@ use portcullis_snippets::{BlockContext, Snippet, SnippetOrigin};
 
 const REQUEST: &str = "request-headers";
 pub const OPTIONS: [&str; 2] = [REQUEST, "response-headers"];
+/// The statuses that a header can make cacheable. A 404 during a deployment, or the redirect to a
+/// login, must not stay in a cache for a year.
+const CACHEABLE: &str = "200 204 206 301 304 308";
 
 /// Fails with a message if a line is no header that `option` can set.
 pub fn validate(option: &str, lines: &str) -> Result<(), String> {
@@ -19,6 +22,10 @@ pub fn validate(option: &str, lines: &str) -> Result<(), String> {
                     .into(),
             );
         };
+
+        if name.starts_with(['-', '+', '?']) {
+            return Err("write the header's name alone; an empty value removes it".into());
+        }
 
         // The value can be a secret, so the message does not quote it.
         let origin = SnippetOrigin::Annotation {
@@ -57,8 +64,19 @@ pub fn directives(option: &str, lines: &str, is_grpc: bool) -> String {
         text += &match option {
             REQUEST if is_grpc => format!("grpc_set_header \"{name}\" \"{value}\";\n"),
             REQUEST => format!("proxy_set_header \"{name}\" \"{value}\";\n"),
+            _ if permits_caching(name, &value) => {
+                format!("more_set_headers -s \"{CACHEABLE}\" \"{name}: {value}\";\n")
+            }
             _ => format!("more_set_headers \"{name}: {value}\";\n"),
         };
     }
     text
+}
+
+fn permits_caching(name: &str, value: &str) -> bool {
+    let forbids = value.is_empty() || value.contains("no-store") || value.contains("no-cache");
+    !forbids
+        && ["cache-control", "expires"]
+            .iter()
+            .any(|it| name.eq_ignore_ascii_case(it))
 }

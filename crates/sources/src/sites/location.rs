@@ -89,7 +89,9 @@ fn parse_host(text: &str) -> Result<HostPattern, String> {
     }
     if text.contains(':') && !is_address(text) {
         return Err(
-            "write only the name, and set the port of the gateway with --https-port".into(),
+            "write only the name, or \"*\" for all others, and set the ports of the gateway with \
+             --http-port and --https-port"
+                .into(),
         );
     }
     HostPattern::parse(text).map_err(|error| error.to_string())

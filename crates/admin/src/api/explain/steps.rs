@@ -553,6 +553,10 @@ impl<'a> Steps<'a> {
         if tls_fails {
             let text = "Only clients that ignore the certificate get as far as an endpoint.";
             self.add(ExplainStage::Response, StepState::Degraded, text);
+        } else if forwarding.cluster.is_folder {
+            let text = "The gateway answers GET and HEAD from the folder. Whether the file exists, \
+                        or has guards of its own as an index or a fallback, was not tested.";
+            self.add(ExplainStage::Response, StepState::Works, text);
         } else {
             let action = match forwarding.target {
                 None => "relays the connection",

@@ -197,6 +197,12 @@ impl Repairs<'_> {
         // ACME. If none is missing, the issuer only needs the host to be listed for TLS.
         match (self.missing_flag(host), self.mode()) {
             (None, _) if has_tls => self.order(host),
+            (None, _) if self.0.has_only_sites() => Instructions {
+                text:
+                    "Give the host a site of its own, so that the gateway gets a certificate for it"
+                        .into(),
+                code: format!("sites:\n  \"{host}\": TARGET"),
+            },
             (None, _) => Instructions {
                 text: "List the host in its Ingress, so that the gateway gets a certificate for it"
                     .into(),

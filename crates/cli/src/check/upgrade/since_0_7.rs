@@ -91,7 +91,7 @@ pub(super) fn of_challenge_path(host: &HostConfig, route: &Route) -> Option<&'st
 
 /// Version 0.7 sent neither `X-Forwarded-Uri` nor `X-Forwarded-Method` to an `auth-url`.
 pub(super) fn of_forward_auth(settings: &Settings, policy: &RoutePolicy) -> Option<&'static str> {
-    (policy.authentication.service().is_some() && !settings.is_nginx()).then_some(
+    (policy.authentication.service()?.cache.is_none() && !settings.is_nginx()).then_some(
         "the service of auth-url now gets X-Forwarded-Uri and X-Forwarded-Method, so its exceptions \
          for paths take effect, such as skip-auth-route of oauth2-proxy. Review them",
     )

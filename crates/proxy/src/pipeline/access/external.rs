@@ -507,8 +507,9 @@ fn fields_for(
     }
 
     let text = |text: &str| HeaderValue::from_bytes(text.as_bytes()).ok();
-    let is_nginx = request.visitor().settings.settings.is_nginx();
-    let unless_nginx = |value: &str| text(value).filter(|_| !is_nginx);
+    // A cached decision for one path would also admit the client to all others.
+    let names_request = auth.cache.is_none() && !request.visitor().settings.settings.is_nginx();
+    let if_named = |value: &str| text(value).filter(|_| names_request);
     let scheme = if values.https { "https" } else { "http" };
     let return_to = auth
         .request_redirect
@@ -531,9 +532,9 @@ fn fields_for(
         // must never supply them. The path is canonical, so `/public/../admin` is not public.
         (
             "x-forwarded-uri",
-            unless_nginx(&with_query(request.path(), request.uri().query())),
+            if_named(&with_query(request.path(), request.uri().query())),
         ),
-        ("x-forwarded-method", unless_nginx(values.method.as_str())),
+        ("x-forwarded-method", if_named(values.method.as_str())),
     ] {
         writer.set(&HeaderName::from_static(name), value);
     }

@@ -75,11 +75,12 @@ pub async fn respond(
     let pipeline = &context.connection.pipeline;
     let now = pipeline.worker.deadlines.now();
     let served = pipeline.folders.get(folder, now);
-    let found = match served
+    let (found, is_error_page) = match served
         .find(folder, wanted, &context.settings.settings, now)
         .await
     {
-        Ok(Found::File(found)) => *found,
+        Ok(Found::File(found)) => (*found, false),
+        Ok(Found::ErrorPage(found)) => (*found, true),
         Ok(Found::Folder) => return Ok(add_slash(request)),
         Ok(Found::Nothing) => return Ok(plain(StatusCode::NOT_FOUND)),
         Err(FileError::Io(error)) if error.kind() == ErrorKind::PermissionDenied => {
@@ -96,19 +97,26 @@ pub async fn respond(
     let file = OpenFile::new(found.file, found.is_local, served.disk());
 
     if readings::has_guards(request, request.snapshot()) {
-        pass_own_guards(&found.own_paths, &path, request, selected, context).await?;
+        match pass_own_guards(&found.own_paths, &path, request, selected, context).await {
+            Err(_) if is_error_page => return Ok(plain(StatusCode::NOT_FOUND)),
+            passed => passed?,
+        }
     }
 
     let FileResponse {
         status,
         fields,
         parts,
-    } = FileResponse::new(
-        request.headers(),
-        &found.name,
-        found.coding,
-        &found.metadata,
-    );
+    } = if is_error_page {
+        FileResponse::not_found(&found.name, &found.metadata)
+    } else {
+        FileResponse::new(
+            request.headers(),
+            &found.name,
+            found.coding,
+            &found.metadata,
+        )
+    };
     let body = if parts.is_empty() || request.method() == Method::HEAD {
         ResponseBody::Empty
     } else {

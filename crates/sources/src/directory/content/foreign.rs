@@ -26,7 +26,7 @@ pub fn is_foreign(document: &ManifestDocument<'_>) -> bool {
     let is_nested = |value: &Element<'_>| matches!(value, Element::Map(_) | Element::List(_));
     (is_json || entries(element).any(is_nested))
         && !has_own_key(element)
-        && !entries(element).any(has_own_key)
+        && !entries(element).any(|entry| has_own_key(entry) || entry.get("to").is_some())
         // A site file with a misspelled heading has its options one level deeper.
         && !entries(element).flat_map(entries).any(has_guard)
 }

@@ -41,7 +41,11 @@ impl Tree {
                     .missing()
                     .any(|place| self.has_configuration(place));
             if is_valid && is_deploying {
+                // A deleted password file may have been renamed together with its site's option.
+                let is_deleted = |_: &_, content: &mut DecodedFiles| content.is_deleted;
+                let deleted = Vec::from_iter(self.waiting.extract_if(.., is_deleted));
                 self.apply_data(&conflicts);
+                self.waiting.extend(deleted);
                 self.save();
                 self.is_unsettled = true;
                 return;
