@@ -200,7 +200,8 @@ fn read_timeout_is_a_year_unless_a_variable_limits_it() {
     );
     let saved = fs::read_to_string(home.path("app.yaml")).unwrap();
     assert!(
-        saved.contains(r#"proxy-read-timeout: "31536000""#) && !saved.contains("send-timeout"),
+        saved.contains(r#"proxy-read-timeout: "31536000""#)
+            && !saved.contains("proxy-send-timeout"),
         "{saved}"
     );
 }

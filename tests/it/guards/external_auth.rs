@@ -14,7 +14,7 @@ fn service() -> Backend {
         let answer = match &*cookie {
             "session=good" => "202 Accepted\r\nX-User: ann\r\nSet-Cookie: session=longer",
             "session=other" => "403 Forbidden",
-            "session=broken" => "302 Found\r\nLocation: /",
+            "session=broken" => "404 Not Found",
             _ => "401 Unauthorized\r\nWWW-Authenticate: Bearer\r\nSet-Cookie: csrf=1",
         };
         let _ = wire.send(format!("HTTP/1.1 {answer}\r\nContent-Length: 2\r\n\r\nhi"));
