@@ -16,6 +16,7 @@ pub mod policies;
 pub mod ports;
 pub mod problems;
 pub mod query;
+pub mod renewal;
 pub mod routes;
 pub mod verdicts;
 

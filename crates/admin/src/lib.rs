@@ -40,6 +40,7 @@ use prometheus_client::registry::Registry;
 use serde::Serialize;
 use tokio::sync::watch;
 
+pub use self::api::renewal::{RenewalRequest, RenewalState, RequestPlace};
 pub use self::rfc3339::Rfc3339Time;
 pub use self::server::{EDITS_WAITING, POD, serve};
 use self::view::View;

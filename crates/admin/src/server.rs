@@ -71,6 +71,9 @@ pub(super) const API: [(&str, Render); 16] = [
         explain::explain(started(state)?, query, now)
     }),
     ("/api/v1/issuance", api::issuance::issuance),
+    ("/api/v1/renewal", |state, query, now| {
+        api::renewal::renewal(started(state)?, query, now)
+    }),
     ("/api/v1/changes", changes::changes),
     ("/api/v1/expiry", expiry::expiry),
     ("/api/v1/handshakes", |state, query, _| {

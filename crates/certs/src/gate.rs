@@ -25,6 +25,8 @@ pub enum Flaw {
     /// A certificate that the gateway presents to backends lacks `clientAuth`.
     NotForClients,
     Precertificate,
+    /// A Merkle Tree Certificate, which only a client that asks for its CA can verify.
+    MerkleTree,
     Staging,
     Temporary,
     IntermediateMissing,
@@ -199,13 +201,14 @@ fn change_for_clients(serving: &[&KeyPair], candidate: &KeyPair) -> Option<Flaw>
 }
 
 impl Flaw {
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 22] = [
         Self::Expired,
         Self::NotYetValid,
         Self::Revoked,
         Self::NotForServers,
         Self::NotForClients,
         Self::Precertificate,
+        Self::MerkleTree,
         Self::Staging,
         Self::Temporary,
         Self::IntermediateMissing,
@@ -230,6 +233,9 @@ impl Flaw {
         }
         if pair.is_precertificate {
             return Some(Self::Precertificate);
+        }
+        if pair.is_merkle_tree {
+            return Some(Self::MerkleTree);
         }
 
         match pair.lineage.origin {
@@ -256,6 +262,7 @@ impl Flaw {
             | Self::Revoked
             | Self::NotForServers
             | Self::Precertificate
+            | Self::MerkleTree
             | Self::Temporary
             | Self::InvalidChain
             | Self::Rejected
@@ -306,7 +313,7 @@ impl Flaw {
         }
 
         // A self-signed certificate is a placeholder, and no better than an untrusted one.
-        matches!(self, Self::NotForServers | Self::Precertificate)
+        matches!(self, Self::NotForServers | Self::Precertificate | Self::MerkleTree)
             || serving.lineage.origin != IssuerKind::SelfSigned
     }
 
@@ -354,7 +361,7 @@ impl Flaw {
             Self::IntermediateMissing | Self::UnknownPublicRoot | Self::UnknownIssuer => {
                 Reason::IntermediateMissing
             }
-            Self::InvalidChain | Self::OutsideOwnCa => Reason::InvalidChain,
+            Self::InvalidChain | Self::OutsideOwnCa | Self::MerkleTree => Reason::InvalidChain,
             Self::PublicTrustLost => Reason::PublicTrustLost,
             Self::Rejected | Self::RejectedRoot => Reason::RenewalRejected,
             Self::OtherRoot => Reason::RootChanged,
@@ -376,6 +383,7 @@ impl Flaw {
             Self::Precertificate => {
                 "is a precertificate from a transparency log, which no client accepts"
             }
+            Self::MerkleTree => "is a Merkle Tree Certificate, which clients only accept if they ask for one",
             Self::Staging => "is from a staging CA, which no client trusts",
             Self::Temporary => "is a temporary one of cert-manager",
             Self::IntermediateMissing => "lacks the intermediate certificate that issued it",

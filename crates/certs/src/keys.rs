@@ -91,6 +91,8 @@ pub struct KeyPair {
     pub lacks_server_auth: bool,
     /// The leaf is the copy for certificate transparency logs, which clients reject.
     pub is_precertificate: bool,
+    /// The leaf has a Merkle tree proof instead of a signature.
+    pub is_merkle_tree: bool,
     /// The first bytes of the root's fingerprint, if the local CA issued the certificate. Parsing
     /// leaves it `None`.
     pub local_root: Option<[u8; 4]>,
@@ -257,6 +259,26 @@ impl KeyPair {
                 .iter()
                 .map(|address| HostPattern::Exact((*address).into())),
         )
+    }
+
+    /// Returns its DNS names and its IP addresses.
+    pub fn listed_hosts(&self) -> impl Iterator<Item = HostPattern> {
+        let addresses = self.addresses.iter().map(|it| HostPattern::Exact((*it).into()));
+        self.names.iter().cloned().chain(addresses)
+    }
+
+    /// Whether it lists exactly `host`, instead of covering it with a wildcard.
+    pub fn lists(&self, host: &HostPattern) -> bool {
+        self.listed_hosts().any(|listed| listed == *host)
+    }
+
+    /// Returns the size of an RSA key.
+    pub fn rsa_bits(&self) -> Option<usize> {
+        let (_, leaf) = x509_parser::parse_x509_certificate(self.leaf()).ok()?;
+        match leaf.public_key().parsed() {
+            Ok(x509_parser::public_key::PublicKey::RSA(key)) => Some(rsa_bits(key.modulus)),
+            _ => None,
+        }
     }
 
     /// Encodes the chain and private key as PEM for the next generation. The caller must wipe the

@@ -1,5 +1,6 @@
 //! `portcullis certs`: lists the certificates of a running gateway.
 
+mod decide;
 mod expiry;
 mod export;
 mod fallbacks;
@@ -13,6 +14,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use portcullis_base::clock::{self, Timestamp};
 use portcullis_certs::lifetime::warning_period;
+use portcullis_store::decisions::Decision;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -54,6 +56,17 @@ pub struct CertsArgs {
 
 #[derive(Subcommand, Clone, Debug)]
 enum CertsCommand {
+    /// Serve a host's previous certificate again, because clients reject its renewal
+    ///
+    /// In a cluster, this annotates the Secret, or changes the gateway's ConfigMap for a certificate
+    /// without one. On one machine, it writes to the state directory, which can require sudo. Exits
+    /// with 1 if the gateway no longer has the previous certificate.
+    Undo(Box<decide::DecideArgs>),
+    /// Serve a host's held renewal, or confirm one that has a warning
+    ///
+    /// The gateway then forgets the previous certificate, so this can't be undone. It writes to the
+    /// same places as undo.
+    Accept(Box<decide::DecideArgs>),
     Export(Box<export::ExportArgs>),
     Renew(renew::RenewArgs),
     Wait(Box<wait::WaitArgs>),
@@ -117,6 +130,8 @@ impl CertsArgs {
     /// The gateway does not respond, or the output cannot be written.
     pub fn run(self) -> anyhow::Result<ExitCode> {
         match self.command {
+            Some(CertsCommand::Undo(args)) => return args.run(Decision::Reject),
+            Some(CertsCommand::Accept(args)) => return args.run(Decision::Accept),
             Some(CertsCommand::Export(args)) => return args.run(),
             Some(CertsCommand::Renew(args)) => return args.run(),
             Some(CertsCommand::Wait(args)) => return args.run(),

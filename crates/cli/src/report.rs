@@ -112,7 +112,7 @@ impl TargetArgs {
         Ok(exit_code(is_quiet))
     }
 
-    fn connect(&self) -> anyhow::Result<Option<ClusterClient>> {
+    pub fn connect(&self) -> anyhow::Result<Option<ClusterClient>> {
         if !self.cluster.is_used() {
             return Ok(None);
         }

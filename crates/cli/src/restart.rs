@@ -65,7 +65,10 @@ impl RestartArgs {
 
         // SIGHUP makes the supervisor start a new generation, which is a gateway process with a
         // higher number that takes over from the current one.
-        send_hangup(number(&before, "supervisor"), number(&before, "pid"))?;
+        kill_process(local_supervisor(&before)?, Signal::HUP).map_err(|error| RestartError::Signal {
+            pid: number(&before, "supervisor"),
+            source: error.into(),
+        })?;
 
         let started = Instant::now();
         let limit = Duration::from_secs(self.timeout);
@@ -104,20 +107,18 @@ impl RestartArgs {
     }
 }
 
-/// Sends SIGHUP to the supervisor, after checking that it runs on this machine. Through a forwarded
-/// port, the process IDs come from another machine and belong to unrelated programs here.
-fn send_hangup(supervisor: u64, generation: u64) -> Result<(), RestartError> {
+/// Returns the supervisor that a gateway's `status` names, if it runs on this machine. Through a
+/// forwarded port, the process IDs come from another machine and belong to unrelated programs here.
+pub(super) fn local_supervisor(status: &Value) -> Result<Pid, RestartError> {
+    let supervisor = number(status, "supervisor");
     let pid = i32::try_from(supervisor)
         .ok()
         .and_then(Pid::from_raw)
         .ok_or(RestartError::NoSupervisor)?;
-    if find_supervisor(generation) != Some(supervisor) {
+    if find_supervisor(number(status, "pid")) != Some(supervisor) {
         return Err(RestartError::Elsewhere);
     }
-    kill_process(pid, Signal::HUP).map_err(|error| RestartError::Signal {
-        pid: supervisor,
-        source: error.into(),
-    })
+    Ok(pid)
 }
 
 /// Returns the parent of a local process, if that process is a generation.

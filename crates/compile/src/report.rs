@@ -42,6 +42,8 @@ pub enum ReportSubject {
     TicketKeys,
     /// The Secret for the shared rate limit server.
     LimitServer,
+    /// The `reject-certificates` setting.
+    Rejections,
     /// Routes of a host.
     Host(HostPattern),
     /// Certificates of a host.

@@ -229,6 +229,7 @@ impl CompileScope {
                 | ReportSubject::Trust
                 | ReportSubject::TicketKeys
                 | ReportSubject::LimitServer
+                | ReportSubject::Rejections
                 | ReportSubject::Audit(_)
                 | ReportSubject::Solvers(_)
                 | ReportSubject::RemovedGuards(_)

@@ -221,6 +221,11 @@ impl Control {
                         self.publish();
                     }
                 }
+                () = self.certificates.decisions.timer.tick() => {
+                    if self.certificates.decisions.read(&self.settings, &mut self.config.store) {
+                        self.publish();
+                    }
+                }
                 () = self.handover.repair_timer.tick() => self.repair_stored_state(),
                 () = self.ports.retry_timer.tick() => self.retry_ports(),
                 () = self.handover.traffic_state_timer.tick() => self.send_traffic_state(),

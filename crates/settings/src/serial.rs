@@ -20,7 +20,7 @@ impl Serial {
     }
 
     pub fn parse(text: &str) -> Option<Self> {
-        let digits = text.trim().replace(':', "").to_ascii_lowercase();
+        let digits = text.trim().replace([':', '…'], "").to_ascii_lowercase();
         let digits = digits
             .trim_start_matches("serial=")
             .trim_start_matches("0x");
@@ -32,6 +32,12 @@ impl Serial {
             "" => Some(Self("0".into())),
             significant => Some(Self(significant.into())),
         }
+    }
+
+    /// Whether this is `whole`, or the twelve digits of it that `portcullis certs` shows. Up to three
+    /// of those can be leading zeros.
+    pub fn stands_for(&self, whole: &Self) -> bool {
+        self == whole || (9..=12).contains(&self.0.len()) && whole.0.starts_with(&*self.0)
     }
 }
 

@@ -15,6 +15,7 @@ pub mod batch;
 pub mod budget;
 mod changes;
 pub mod classes;
+pub mod decisions;
 mod foreign_policies;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
@@ -180,6 +181,7 @@ pub struct Store {
     cluster_issuer: Option<Result<Arc<ClusterIssuer>, String>>,
     /// The ConfigMaps in the settings that hold headers for all routes.
     header_maps: [Option<ObjectName>; 2],
+    decisions: decisions::Decisions,
 
     streams: StreamTables,
     gateways: GatewayObjects,

@@ -45,13 +45,13 @@ pub(super) fn staplable_leaf(secret: &Secret) -> Option<Fingerprint> {
     pair.ocsp_responder.as_ref().map(|_| pair.fingerprint)
 }
 
-/// Returns the hosts that a PEM file serves without an Ingress, which are its DNS names.
+/// Returns the hosts that a PEM file serves without an Ingress, which are its names and addresses.
 pub(super) fn pem_hosts(secret: &Secret) -> BTreeSet<HostPattern> {
     match secret.key_pair() {
         // A spare can be a wildcard certificate, but it serves only the host that it was issued
         // for.
         Some(pair) if secret.is_file() && !secret.metadata.name.is_spare() => {
-            pair.hosts().collect()
+            pair.listed_hosts().collect()
         }
         _ => BTreeSet::new(),
     }

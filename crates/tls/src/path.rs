@@ -123,6 +123,12 @@ impl Trust {
         })
     }
 
+    /// Makes the lists revoke what they name, without requiring one from any issuer.
+    #[must_use]
+    pub fn with_optional_lists(self) -> Self {
+        Self { needs_lists: false, ..self }
+    }
+
     /// Returns a copy with additional lists. Each issuer then needs a list, even if there are none
     /// yet.
     #[must_use]

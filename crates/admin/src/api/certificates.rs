@@ -8,7 +8,7 @@ use portcullis_base::clock::Timestamp;
 use portcullis_base::digests::ChainDigest;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
-use portcullis_certs::keys::{KeyPair, KeyPairAlgorithm, rsa_bits};
+use portcullis_certs::keys::{KeyPair, KeyPairAlgorithm};
 use portcullis_certs::lifetime::ValiditySummary;
 use portcullis_certs::map::{CertificateMap, Hold, HostCertificates, ServedCertificate};
 use portcullis_certs::ocsp::{OcspReport, OcspState};
@@ -16,7 +16,6 @@ use portcullis_certs::revocation::RevocationVerdict;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::gateways::Listener;
 use serde::Serialize;
-use x509_parser::public_key::PublicKey;
 
 use crate::monitor::affected::listener_hosts;
 use crate::monitor::checks::certificates::TlsState;
@@ -184,14 +183,6 @@ pub fn held(snapshot: &Snapshot) -> HashMap<(&Option<ObjectName>, ChainDigest), 
 fn order(served: &CertificateInUse) -> (&Option<ObjectName>, KeyPairAlgorithm, &ChainDigest) {
     let ServedCertificate { secret, pair, .. } = &*served.certificate;
     (secret, pair.algorithm, &pair.digest)
-}
-
-fn rsa_key_bits(leaf: &[u8]) -> Option<usize> {
-    let (_, leaf) = x509_parser::parse_x509_certificate(leaf).ok()?;
-    match leaf.public_key().parsed() {
-        Ok(PublicKey::RSA(key)) => Some(rsa_bits(key.modulus)),
-        _ => None,
-    }
 }
 
 /// A certificate's OCSP stapling state.
@@ -370,7 +361,7 @@ impl<'a> CertificateJson<'a> {
                 .and_then(|secret| view.certificate_files.path_of(secret)),
             serial: &pair.serial,
             algorithm: pair.algorithm.name(),
-            key_bits: rsa_key_bits(pair.leaf()),
+            key_bits: pair.rsa_bits(),
             not_before: Rfc3339Time(pair.not_before),
             not_after: Rfc3339Time(pair.not_after),
             expires: Rfc3339Time(pair.trusted_until()),

@@ -15,19 +15,7 @@ use crate::{AdminState, to_json};
 
 /// Returns the certificate status of the host or IP address in the `name` parameter.
 pub fn issuance(state: &AdminState, query: &Query, now: Timestamp) -> Result<String, ApiRejection> {
-    let text = query.required("name")?;
-    let name = match (text.parse::<IpAddr>(), HostPattern::parse(text)) {
-        (Ok(address), _) => HostPattern::Exact(address.into()),
-        (_, Ok(name)) if name != HostPattern::Any => name,
-        _ => {
-            return Err(ApiRejection::invalid(
-                "name",
-                text,
-                "a host such as shop.example.com",
-            ));
-        }
-    };
-
+    let name = host_name(query.required("name")?)?;
     let configuration = state.monitor.configuration();
     if !configuration.is_served {
         return Err(ApiRejection {
@@ -42,9 +30,17 @@ pub fn issuance(state: &AdminState, query: &Query, now: Timestamp) -> Result<Str
     ))
 }
 
+pub(super) fn host_name(text: &str) -> Result<HostPattern, ApiRejection> {
+    match (text.parse::<IpAddr>(), HostPattern::parse(text)) {
+        (Ok(address), _) => Ok(HostPattern::Exact(address.into())),
+        (_, Ok(name)) if name != HostPattern::Any => Ok(name),
+        _ => Err(ApiRejection::invalid("name", text, "a host such as shop.example.com")),
+    }
+}
+
 /// Returns the listener for `name` on the HTTPS port. A name that is unknown there can have a
 /// listener on another port.
-fn find_listener<'a>(snapshot: &'a Snapshot, name: &str) -> &'a Listener {
+pub(super) fn find_listener<'a>(snapshot: &'a Snapshot, name: &str) -> &'a Listener {
     let has_name = |listener: &&Arc<Listener>| {
         listener.is_gateway() || listener.hosts.find_named(name).is_some()
     };

@@ -6,6 +6,7 @@ pub mod certificates;
 pub mod clock;
 mod issuance;
 mod limits;
+pub mod lost_successes;
 mod names;
 pub mod policies;
 mod providers;

@@ -18,6 +18,7 @@ use smallvec::SmallVec;
 use super::affected::Affected;
 use super::checks::certificates::TlsState;
 use super::checks::{HostChecks, NO_RESPONSE};
+use super::checks::lost_successes::RiskyChange;
 use super::configuration::Configuration;
 use super::history::TrafficHistory;
 use super::hosts::{ServedHost, ServedRoute, intended_hosts};
@@ -58,6 +59,7 @@ pub struct HostVerdict {
     pub presented: SmallVec<Arc<ServedCertificate>, 1>,
     /// One problem per cause, worst first. Equal problems are shared between hosts.
     pub problems: Box<[Arc<ServingProblem>]>,
+    pub(super) change: Option<Arc<RiskyChange>>,
     /// Until this time, traffic errors are attributed to a known problem.
     explained_until: Timestamp,
     /// Until this time, only a new configuration, a failing endpoint, a DNS outage or traffic
@@ -347,6 +349,15 @@ fn evaluate_host(
     problems.extend(checks.check_requests(&host));
     checks.blame_clock(&mut problems);
 
+    let change = previous.and_then(|it| RiskyChange::last(it, &host, &presented, now));
+    let is_explained = |it: &ServingProblem| it.state == ServingState::Fails || it.reason == Reason::CertificateRejected;
+    if let (Some(change), Some(previous)) = (&change, previous)
+        && !problems.iter().any(is_explained)
+        && let Some(lost) = checks.check_lost_successes(&host, change, previous, history)
+    {
+        problems.insert(0, lost);
+    }
+
     // Traffic errors are a separate problem only if no known failure explains them. The explanation
     // outlasts the failure, because its errors stay in the recent traffic for a while.
     let mut explained_until = previous.map_or(Timestamp::EPOCH, |verdict| verdict.explained_until);
@@ -369,7 +380,7 @@ fn evaluate_host(
     // Later checks can skip a healthy host until its certificate expires, unless it depends on a
     // server that can fail at any time.
     let is_steady =
-        problems.is_empty() && !host.routes.iter().any(ServedRoute::needs_external_server);
+        problems.is_empty() && change.is_none() && !host.routes.iter().any(ServedRoute::needs_external_server);
     let steady_until = if is_steady {
         tls.valid_until
     } else {
@@ -383,6 +394,7 @@ fn evaluate_host(
         other_certificates: tls.other_certificates.into(),
         presented,
         problems: pool.intern(problems),
+        change,
         explained_until,
         steady_until,
     }

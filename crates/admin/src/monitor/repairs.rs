@@ -6,6 +6,7 @@
 
 mod certificates;
 mod mode;
+pub mod undo;
 #[cfg(test)]
 mod tests;
 

@@ -330,6 +330,8 @@ topics! {
         ChainCompleted: "A chain works only because the gateway remembers a missing intermediate from an earlier chain.",
             "Provide the full chain.";
         CrlFailed: "The certificate can't be checked against its CRL.", "Check the connection to its CA.";
+        SuccessesLost: "No request has succeeded since the host's certificate, client CAs or backends changed.",
+            "Take that change back, or correct it.";
         HandshakesFail: "Many recent TLS handshakes for the host failed.",
             "Check its certificate, and which TLS versions your clients use.";
         HostConflict: "Several Secrets are listed for the same host; the message says which one is used.",
@@ -364,6 +366,8 @@ topics! {
             "Provide the CA's current chain, and put the CA's root in `ca.crt`.";
         PublicTrustLost: "A new certificate is not publicly trusted, unlike the previous one, which stays in use.",
             "Restore a public certificate, or [accept it](certificates.md#release-a-held-renewal).";
+        RejectionUnmatched: "`reject-certificate` or `reject-certificates` names no certificate that is in use.",
+            "Use [`portcullis certs undo`](undo.md), or remove the value.";
         RenewalRejected: "An operator has [rejected a renewal](undo.md). The previous certificate is in use, if this replica has it.",
             "Provide a certificate that clients accept.";
         RootExpiring: "The private root of a served chain expires before the leaf, and has expired or will soon.",

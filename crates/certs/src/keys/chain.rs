@@ -27,6 +27,8 @@ use crate::roots::is_known_root;
 
 /// The extension that makes clients reject a precertificate (RFC 6962, section 3.1).
 const POISON: Oid<'_> = oid!(1.3.6.1.4.1.11129.2.4.3);
+/// The signature algorithm of a Merkle Tree Certificate.
+const MERKLE_PROOF: Oid<'_> = oid!(1.3.6.1.5.5.7.6.67);
 const OCSP: Oid<'_> = oid!(1.3.6.1.5.5.7.48.1);
 const CA_ISSUERS: Oid<'_> = oid!(1.3.6.1.5.5.7.48.2);
 const TLS_FEATURE: Oid<'_> = oid!(1.3.6.1.5.5.7.1.24);
@@ -104,6 +106,7 @@ impl KeyPair {
                 .extensions()
                 .iter()
                 .any(|extension| extension.oid == POISON),
+            is_merkle_tree: leaf.x509.signature_algorithm.algorithm == MERKLE_PROOF,
             // Only the local CA knows its own certificates, and sets this field.
             local_root: None,
             fingerprint: Fingerprint::from(sha256([leaf.x509.as_raw()])),

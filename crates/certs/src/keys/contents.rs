@@ -63,7 +63,16 @@ impl FileContents {
         Ok(names)
     }
 
-    fn certificates(bytes: &[u8]) -> Option<Self> {
+    /// Returns the fingerprint of the leaf in a file that has only certificates.
+    pub fn leaf(&self) -> Option<Fingerprint> {
+        match self {
+            Self::Certificates { fingerprint, .. } => Some(*fingerprint),
+            _ => None,
+        }
+    }
+
+    /// Like [`Self::of`], but ignores a private key, which is slow to parse.
+    pub fn certificates(bytes: &[u8]) -> Option<Self> {
         let converted = encoding::to_pem(bytes, KeyPairPart::Certificate);
         let ders = chain::decode(
             converted.as_ref().map_or(bytes, |text| text),

@@ -39,6 +39,7 @@ mod skipped;
 pub(crate) mod spare;
 #[cfg(test)]
 mod tests;
+mod unmatched;
 mod validity;
 mod verdict;
 mod verification;

@@ -32,8 +32,7 @@ pub struct Requester {
     pub covered: Vec<Range<Timestamp>>,
     /// Whether such a certificate is from another tool, or is the spare for one.
     pub has_foreign_certificate: bool,
-    /// A Secret or file that may be meant for the host, but has no usable certificate now. Only set
-    /// with `acme-spare`.
+    /// A Secret or file that may be meant for the host, but has no usable certificate now.
     pub missing_secret: Option<ObjectName>,
 }
 
@@ -141,7 +140,7 @@ impl Compiled {
             ));
         }
 
-        if self.snapshot.settings.acme_spare {
+        if self.snapshot.settings.has_acme() {
             for requester in &mut requesters {
                 let namespace = &requester.object.namespace;
                 let file = self.unusable_files(store, host, namespace).next();

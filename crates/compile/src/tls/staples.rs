@@ -248,6 +248,7 @@ impl LeafChanges {
 
         let mut staple_demand = StatusDemand::default();
         let mut revocation_demand = StatusDemand::default();
+        let has_changes = !self.touched.is_empty();
         for leaf in self.touched {
             let change = LeafChange {
                 leaf,
@@ -267,8 +268,19 @@ impl LeafChanges {
 
             // The report comes last, because it reads both statuses from the snapshot.
             change.expire_warning(renewal_warnings, gate.now);
+            if !renewal_warnings.contains_key(&leaf)
+                && let Some(warning) = new.and_then(|it| gate.warning_from_predecessor(it))
+            {
+                renewal_warnings.insert(leaf, warning);
+            }
             change.update_completed_chains(gate, completed_chains);
             change.report(gate, renewal_warnings.get(&leaf), out);
+        }
+
+        if has_changes {
+            let in_use = self.after.0.values().flatten().map(|used| &*used.certificate);
+            let unmatched = gate.unmatched_setting(in_use, !renewal_warnings.is_empty());
+            out.report.set(ReportSubject::Rejections, Vec::from_iter(unmatched));
         }
 
         CompiledStaples {
@@ -395,6 +407,7 @@ impl LeafChange<'_> {
                     findings.extend(validity.finding);
                 }
                 findings.extend(gate.check_for_clients(secret, pair, warning));
+                findings.extend(gate.unmatched_annotation(&used.certificate, warning.is_some()));
 
                 // The gateway has added intermediates that the Secret lacks, so the Secret still
                 // needs a fix.

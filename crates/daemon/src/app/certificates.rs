@@ -1,5 +1,6 @@
 //! The tasks that obtain, check and staple certificates, and the state that is stored about them.
 
+mod decisions;
 pub(crate) mod fallbacks;
 pub(crate) mod gate_state;
 pub(crate) mod issuers;
@@ -20,6 +21,7 @@ use portcullis_tls::own_identity::OwnIdentity;
 use prometheus_client::registry::Registry;
 use std::time::Duration;
 
+use self::decisions::DecisionFile;
 use self::fallbacks::Fallbacks;
 use self::issuers::AutomaticIssuers;
 use self::revocation::RevocationChecks;
@@ -36,6 +38,7 @@ pub(super) struct CertificateTasks {
     pub revocation: RevocationChecks,
     pub issuers: AutomaticIssuers,
     pub fallbacks: Fallbacks,
+    pub decisions: DecisionFile,
     pub ca: Option<WorkloadCaHandle>,
     /// The identity that the gateway presents to backends with `backend-mtls`, unless the workload
     /// CA issues it.
@@ -58,6 +61,7 @@ impl CertificateTasks {
             revocation,
             issuers: AutomaticIssuers::default(),
             fallbacks: Fallbacks::default(),
+            decisions: DecisionFile::default(),
             ca,
             configured_identity: (!ca_issues_identity).then_some(identity),
             renewal_timer: Timer::every(RENEWAL_CHECK),

@@ -240,6 +240,7 @@ impl Control {
         // `is_first` can stay true for several compiles, until the ports are open. Only the very
         // first one needs the certificates that the previous generation had in service.
         if compiled.snapshot.revision == 0 {
+            self.certificates.decisions.read(&self.settings, store);
             state
                 .gate_mut()
                 .pass_on_certificates(compiled, store, &self.settings);

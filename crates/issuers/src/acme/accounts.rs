@@ -35,21 +35,18 @@ pub struct AccountConfig {
     eab_key_id: Option<String>,
     eab_key_file: Option<PathBuf>,
     pub profile: Option<String>,
-    #[serde(default = "default_key_type", deserialize_with = "key_type")]
-    pub key_type: AcmeKeyType,
+    #[serde(default, deserialize_with = "key_type")]
+    pub key_type: Option<AcmeKeyType>,
     pub preferred_chain: Option<String>,
     /// The account is used only if a name's first CA does not issue.
     #[serde(default)]
     fallback: bool,
 }
 
-fn default_key_type() -> AcmeKeyType {
-    Settings::default().acme_key_type
-}
-
-fn key_type<'de, D: Deserializer<'de>>(field: D) -> Result<AcmeKeyType, D::Error> {
+fn key_type<'de, D: Deserializer<'de>>(field: D) -> Result<Option<AcmeKeyType>, D::Error> {
     String::deserialize(field)?
         .parse()
+        .map(Some)
         .map_err(|error| de::Error::custom(format!("key-type: {error}")))
 }
 
@@ -260,8 +257,8 @@ mod tests {
             ))
             .map(|accounts| accounts[0].key_type)
         };
-        assert_eq!(account("").unwrap(), AcmeKeyType::EcdsaP256);
-        assert_eq!(account("key-type: rsa-3072").unwrap(), AcmeKeyType::Rsa3072);
+        assert_eq!(account("").unwrap(), None);
+        assert_eq!(account("key-type: rsa-3072").unwrap(), Some(AcmeKeyType::Rsa3072));
         let error = account("key-type: rsa").unwrap_err().to_string();
         assert!(
             error.contains("key-type: expected one of ecdsa-p256, "),

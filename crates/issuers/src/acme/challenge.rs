@@ -10,6 +10,7 @@ use portcullis_base::causes::with_causes;
 use portcullis_base::names::HostName;
 use portcullis_settings::Settings;
 use portcullis_settings::choices::AcmeChallenge;
+use tokio::sync::MutexGuard;
 
 use super::dns::{DnsProvider, DnsProviders};
 use super::subject::{AcmeCertificateRequest, AcmeSubject};
@@ -106,6 +107,14 @@ impl ChallengeSolver {
             bail!("a wildcard requires DNS-01: correct the file acme-dns");
         }
         bail!("a wildcard requires DNS-01: add its domain to acme-dns")
+    }
+
+    /// Waits until an order may use its DNS provider, and keeps others out until the result is dropped.
+    pub(super) async fn turn<'a>(&'a self, subject: &'a AcmeSubject, request: &AcmeCertificateRequest) -> Option<MutexGuard<'a, ()>> {
+        match self.proofs(subject, request).ok()?[..] {
+            [Proof::Dns(provider, domain)] => provider.turn(domain).await,
+            _ => None,
+        }
     }
 
     /// Deletes the TXT record of an order that has ended, whichever process published it.

@@ -27,8 +27,11 @@ use rfc2136::Rfc2136;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 use server::DnsServer;
+use tokio::sync::{Mutex, MutexGuard};
 
 const ALL_NAMESPACES: &str = "*";
+/// This provider has one TXT value for a domain and all names below it.
+const DUCK_DNS: &str = "duckdns.org";
 /// The maximum `timeout` and `delay`, in seconds.
 const MAX_WAIT: u64 = 3600;
 /// The delays between attempts to delete a value, in seconds.
@@ -57,6 +60,8 @@ pub struct DnsProvider {
     /// How many more seconds to wait after they do.
     #[serde(default, deserialize_with = "seconds")]
     delay: u64,
+    #[serde(skip)]
+    turns: Mutex<()>,
 }
 
 fn default_timeout() -> u64 {
@@ -145,6 +150,19 @@ impl DnsProvider {
             .any(|listed| listed == namespace || listed == ALL_NAMESPACES)
     }
 
+    /// Waits for the other orders, if the record of `domain` has room for only one value.
+    pub async fn turn(&self, domain: &HostName) -> Option<MutexGuard<'_, ()>> {
+        self.hook.as_ref()?;
+
+        // A CNAME can delegate the record. If the lookup fails, the order reports that.
+        let resolver = ChallengeResolver::new(&self.resolvers).await;
+        let name = record_name(&resolver, domain).await.ok()?;
+        if !is_within(&display_name(&name).to_ascii_lowercase(), DUCK_DNS) {
+            return None;
+        }
+        Some(self.turns.lock().await)
+    }
+
     /// Adds `value` to the challenge record of `domain`, and returns when the CA can find it.
     pub async fn publish(&self, domain: &HostName, value: &str) -> anyhow::Result<()> {
         let resolver = ChallengeResolver::new(&self.resolvers).await;
@@ -177,7 +195,7 @@ impl DnsProvider {
         delete().await
     }
 
-    /// Adds or deletes `value`, and returns the name of its record, which a CNAME can delegate.
+    /// Adds or deletes `value`, and returns the name of its record.
     async fn change(
         &self,
         resolver: &ChallengeResolver,
@@ -185,10 +203,7 @@ impl DnsProvider {
         domain: &HostName,
         value: &str,
     ) -> anyhow::Result<Name> {
-        let name = absolute(&format!("_acme-challenge.{domain}"))
-            .context("the name is too long for DNS-01")?;
-        let name = resolver.canonical(name).await?;
-
+        let name = record_name(resolver, domain).await?;
         let changed = match (&self.rfc2136, &self.hook) {
             (Some(server), _) => {
                 server
@@ -202,4 +217,10 @@ impl DnsProvider {
             .with_context(|| format!("cannot change the TXT record of {}", display_name(&name)))?;
         Ok(name)
     }
+}
+
+/// Returns the name of the challenge record for `domain`, which a CNAME can delegate.
+async fn record_name(resolver: &ChallengeResolver, domain: &HostName) -> anyhow::Result<Name> {
+    let name = absolute(&format!("_acme-challenge.{domain}")).context("the name is too long for DNS-01")?;
+    resolver.canonical(name).await
 }

@@ -12,7 +12,6 @@ use instant_acme::{AuthorizationStatus, Challenge, ChallengeStatus, OrderStatus}
 use portcullis_base::causes::with_causes;
 use portcullis_base::clock::{Timestamp, now};
 use portcullis_certs::keys::{KeyPair, KeyPairError};
-use portcullis_settings::choices::AcmeKeyType;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
@@ -25,7 +24,7 @@ use super::challenge::{ChallengeSolver, Proof};
 use super::document::{DocumentId, LeaseRequest, Pause, StateDocument};
 use super::failure::{OrderFailure, OrderFailureKind};
 use super::http::CircuitBreaker;
-use super::key::{OrderKeyGenerator, signing_request};
+use super::key::{OrderKeyGenerator, select_type, signing_request};
 use super::planner::{AcmeJob, AriJob, JobReport, OrderJob, OrderOutcome};
 use super::record::{AcmeRecord, CLOCK_SKEW, LEASE, PendingOrder, StoredFailure};
 use super::renewal::Suggestion;
@@ -120,6 +119,7 @@ impl AcmeClient {
         }
 
         let subject = &job.subject;
+        let _turn = self.solver.turn(subject, &job.request).await;
         let holder = &*self.holder;
         let lease_request = LeaseRequest {
             subject,
@@ -335,14 +335,8 @@ impl OrderAttempt<'_> {
         account: &str,
     ) -> Result<KeyPair, AcmeRequestError> {
         let job = self.job;
-        let key_type = match job.account.key_type {
-            // A spare for an RSA certificate needs an RSA key, whatever the account prefers,
-            // because some of its clients may support no other type.
-            AcmeKeyType::EcdsaP256 | AcmeKeyType::EcdsaP384 if job.request.needs_rsa => {
-                AcmeKeyType::Rsa2048
-            }
-            preferred => preferred,
-        };
+        let previous = job.seen.as_ref().and_then(|record| record.newest()?.pem.parse().ok());
+        let key_type = select_type(job.account.key_type, previous.as_ref(), job.request.needs_rsa);
         let key = self.client.account_states[job.issuer]
             .keys
             .generate(key_type)

@@ -28,8 +28,9 @@ super::generate::topic! {
     acme_profile: Option<String> = None,
         Restart("issuers are started with the process"), None, "shortlived";
     /// Key type for certificates from `acme-directory`: `ecdsa-p256`, `ecdsa-p384`, `rsa-2048`,
-    /// `rsa-3072` or `rsa-4096`. Takes effect with the next order.
-    acme_key_type: AcmeKeyType = AcmeKeyType::EcdsaP256,
+    /// `rsa-3072` or `rsa-4096`. Takes effect with the next order. Default: a renewal keeps its key
+    /// type, and a new certificate gets `ecdsa-p384`.
+    acme_key_type: Option<AcmeKeyType> = None,
         Restart("issuers are started with the process"), None, "rsa-2048";
     /// Chain to prefer if the CA offers several, identified by the issuer common name of its
     /// topmost certificate. If none matches, the gateway uses the CA's default chain. Takes effect

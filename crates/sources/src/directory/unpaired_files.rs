@@ -12,11 +12,13 @@ use portcullis_certs::keys::FileContents;
 
 use super::file_group::RankedFileGroup;
 
-/// The only existing file of a pair.
+/// The only existing file of a pair, or the certificate of a whole pair.
 #[derive(Clone, PartialEq, Eq)]
 pub struct UnpairedFile {
     pub file: PathBuf,
     pub contents: FileContents,
+    /// The key of a whole pair. A renewal under another name can have the same key.
+    pub key_file: Option<PathBuf>,
 }
 
 /// The unpaired files, indexed by file group and by folder and public key.
@@ -71,9 +73,17 @@ impl UnpairedFiles {
     /// Returns a key file for a certificate, or a certificate file for a key.
     pub fn counterpart(&self, half: &UnpairedFile) -> Option<&Path> {
         let is_key = |half: &UnpairedFile| matches!(half.contents, FileContents::Key(_));
-        self.with_same_key(half)
-            .find(|other| is_key(other) != is_key(half))
-            .map(|other| &*other.file)
+        let mut singles = self.with_same_key(half).filter(|other| other.key_file.is_none());
+        if let Some(other) = singles.find(|other| is_key(other) != is_key(half)) {
+            return Some(&other.file);
+        }
+
+        // A copy of a pair's certificate is no renewal, and may be meant for verifying a peer.
+        let leaf = half.contents.leaf()?;
+        let mut pairs = self.with_same_key(half).filter(|other| other.key_file.is_some());
+        let first = pairs.next()?;
+        let is_copy = pairs.chain([first]).any(|pair| pair.contents.leaf() == Some(leaf));
+        first.key_file.as_deref().filter(|_| !is_copy)
     }
 
     /// Returns the file that is served instead of `half`: the first one with the longest chain for
@@ -91,7 +101,7 @@ impl UnpairedFiles {
             .filter_map(|other| match other.contents {
                 FileContents::Certificates {
                     fingerprint, count, ..
-                } if fingerprint == leaf => Some((Reverse(count), &*other.file)),
+                } if fingerprint == leaf && other.key_file.is_none() => Some((Reverse(count), &*other.file)),
                 _ => None,
             });
         chains

@@ -333,7 +333,7 @@ impl DecodeObject for Secret {
         let pair = pem.parse(ca.as_ref());
         let client_ca = ca
             .as_deref()
-            .map(|ca| ClientCa::new(ca, decode_lists(object, diagnostics).as_deref()));
+            .map(|ca| decode_client_ca(ca, object, diagnostics));
 
         // With a certificate in `tls.crt`, `ca.crt` is only its issuer, so it is not used as a root
         // to verify peers with.
@@ -451,18 +451,21 @@ impl PemPair {
     }
 }
 
-/// Reads the CRLs for `ca.crt`, whatever their keys are. [`ClientCa`] finds those in `ca.crt` itself.
-fn decode_lists(object: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<u8>> {
+/// Combines `ca.crt` with the CRLs, whatever their keys are. [`ClientCa`] finds those in `ca.crt` itself.
+fn decode_client_ca(ca: &[u8], object: &Field<'_>, diagnostics: &mut Diagnostics) -> Arc<ClientCa> {
     let mut lists = Vec::new();
+    let mut needs_lists = false;
     for key in decode_keys(object, diagnostics) {
         if !["ca.crt", "tls.crt", "tls.key"].contains(&key.as_str())
             && let Some(value) = decode_value(object, &key, &mut Diagnostics::new())
             && is_meant_as_crl(&key, &value)
         {
+            needs_lists |= key == "ca.crl";
             lists.push(value);
         }
     }
-    pem::join_revocation_lists(lists.iter().map(|list| list.as_slice()))
+    let lists = pem::join_revocation_lists(lists.iter().map(|list| list.as_slice()));
+    ClientCa::with_lists(ca, lists.as_deref(), needs_lists)
 }
 
 /// Reads roots and revocation lists under Istio's keys, and falls back to `ca` and `crl`.

@@ -25,6 +25,8 @@ const MAX_HINTS: usize = 16 * 1024;
 pub struct ClientCa {
     certificates: Box<[u8]>,
     lists: Option<Box<[u8]>>,
+    /// As with `ca.crl` in nginx, each issuer needs a list. Otherwise the lists only revoke.
+    pub needs_lists: bool,
     read: OnceLock<Result<Arc<ClientAuthorities>, AuthoritiesError>>,
 }
 
@@ -66,13 +68,18 @@ impl ClientCa {
         self.lists.as_deref()
     }
 
-    /// Returns the shared instance for these contents, so that equal bundles are parsed only once.
+    /// Takes the contents of `ca.crt` and `ca.crl`.
     pub fn new(certificates: &[u8], lists: Option<&[u8]>) -> Arc<Self> {
+        Self::with_lists(certificates, lists, lists.is_some())
+    }
+
+    /// Returns the shared instance for these contents, so that equal bundles are parsed only once.
+    pub fn with_lists(certificates: &[u8], lists: Option<&[u8]>, needs_lists: bool) -> Arc<Self> {
         static KNOWN: LazyLock<Mutex<HashMap<Sha256, Weak<ClientCa>>>> =
             LazyLock::new(Mutex::default);
 
         let id = digest([
-            &[u8::from(lists.is_some())],
+            &[u8::from(lists.is_some()), u8::from(needs_lists)],
             certificates,
             lists.unwrap_or_default(),
         ]);
@@ -94,6 +101,7 @@ impl ClientCa {
         let new = Arc::new(Self {
             certificates,
             lists,
+            needs_lists,
             read: OnceLock::new(),
         });
         known.insert(id, Arc::downgrade(&new));
@@ -121,8 +129,7 @@ impl ClientCa {
     }
 
     pub fn authorities(&self) -> Result<&Arc<ClientAuthorities>, &AuthoritiesError> {
-        let read =
-            || ClientAuthorities::read(&self.certificates, self.lists.as_deref()).map(Arc::new);
+        let read = || ClientAuthorities::read(self).map(Arc::new);
         self.read.get_or_init(read).as_ref()
     }
 }
@@ -177,12 +184,12 @@ impl ClientAuthorities {
         }
     }
 
-    fn read(certificates: &[u8], lists: Option<&[u8]>) -> Result<Self, AuthoritiesError> {
-        let certificates = match pem::parse_saved_file::<CertificateDer>(certificates) {
+    fn read(bundle: &ClientCa) -> Result<Self, AuthoritiesError> {
+        let certificates = match pem::parse_saved_file::<CertificateDer>(&bundle.certificates) {
             Ok(certificates) if !certificates.is_empty() => certificates,
             _ => return Err(AuthoritiesError::NoCertificate),
         };
-        let lists = match lists.map(pem::parse_saved_file::<CertificateRevocationListDer>) {
+        let lists = match bundle.lists().map(pem::parse_saved_file::<CertificateRevocationListDer>) {
             None => Vec::new(),
             Some(Ok(lists)) if !lists.is_empty() => lists,
             Some(_) => return Err(AuthoritiesError::NoList),
@@ -194,7 +201,12 @@ impl ClientAuthorities {
                 TrustError::List(_) => AuthoritiesError::List(error.to_string()),
             })?;
 
-        let parts = certificates.iter().map(|der| &**der).chain([&b"lists"[..]]);
+        let (trust, separator): (_, &[u8]) = if bundle.needs_lists || lists.is_empty() {
+            (trust, b"lists")
+        } else {
+            (trust.with_optional_lists(), b"optional lists")
+        };
+        let parts = certificates.iter().map(|der| &**der).chain([separator]);
         let id = digest(parts.chain(lists.iter().map(|list| &**list)));
         Ok(Self::new(trust, id.into()))
     }

@@ -208,9 +208,9 @@ impl HostChecks<'_> {
             .or_else(|| self.missed_renewal(certificate?, listener))
             .or_else(|| self.unusable_secret(state, host, listener))
             .or_else(|| self.uncovered(state, host, certificate, listener))
-            .or_else(|| self.invalid_file(certificate?))
+            .or_else(|| self.invalid_file(host, certificate?))
             .or_else(|| self.renewal_requested(certificate?))
-            .or_else(|| self.gate_warning(certificate?));
+            .or_else(|| self.doubtful_renewal(host, certificate?));
 
         // Without a certificate, nothing can expire.
         let valid_until =
@@ -301,7 +301,7 @@ impl HostChecks<'_> {
 
         let hold = self
             .unusable_secret(state, host, listener)
-            .or_else(|| self.invalid_file(certificate))?;
+            .or_else(|| self.invalid_file(host, certificate))?;
         Some(ServingProblem {
             message: format!(
                 "The previous certificate expired on {}, and its replacement is held. {}",
@@ -414,7 +414,7 @@ impl HostChecks<'_> {
     }
 
     /// Reports that the certificate comes from the last good version of its file.
-    fn invalid_file(&self, certificate: &ServedCertificate) -> Option<ServingProblem> {
+    fn invalid_file(&self, host: &HostPattern, certificate: &ServedCertificate) -> Option<ServingProblem> {
         let secret = certificate.secret.as_ref()?;
         let object = ObjectRef::new(Kind::Secret, secret);
         let about_leaf = self
@@ -444,6 +444,16 @@ impl HostChecks<'_> {
         let secret = certificate.secret.as_ref()?;
         let found = self.configuration.flaw_of(certificate)?;
         Some(self.degraded_by(found, secret, "Clients may reject the certificate"))
+    }
+
+    /// Like [`Self::gate_warning`], with the undo if there is one. Many clients send no alert, so
+    /// the advice does not wait for those.
+    fn doubtful_renewal(&self, host: &HostPattern, certificate: &ServedCertificate) -> Option<ServingProblem> {
+        let mut problem = self.gate_warning(certificate)?;
+        if let Some(repair) = self.repairs.undo_if_needed(host, certificate, self.now) {
+            problem.repair = repair;
+        }
+        Some(problem)
     }
 
     /// Converts `found`, a diagnostic about `secret`, to a problem that degrades the host.

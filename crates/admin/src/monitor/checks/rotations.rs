@@ -91,7 +91,7 @@ impl HostChecks<'_> {
             message,
             repair: self
                 .repairs
-                .rejected(host, secret, &certificate.pair, history, self.now),
+                .rejected(host, certificate, history, self.now),
             since: self.now,
             port: None,
         })

@@ -2,21 +2,15 @@
 
 use std::path::PathBuf;
 
-use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{CertificateWriter, ObjectRef};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::domains::{is_for_development, is_private, is_unofficial};
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
-use portcullis_certs::keys::KeyPair;
-use portcullis_certs::map::ServedCertificate;
 use portcullis_store::manifest::has_manifest_extension;
-use portcullis_store::objects::REJECT_CERTIFICATE;
 
 use super::{Mode, Repairs, example_name, quote, reachable};
-use crate::monitor::history::TrafficHistory;
 use crate::monitor::problem::Instructions;
-use crate::monitor::rotations::id;
 
 impl Repairs<'_> {
     /// Returns instructions for replacing the certificate in `secret`.
@@ -107,16 +101,6 @@ impl Repairs<'_> {
              type: kubernetes.io/tls\ndata:\n  tls.crt: # base64 -w0 tls.crt\n  tls.key: # base64 -w0 tls.key"
         );
         Instructions { text, code }
-    }
-
-    /// Adds a warning if no state directory keeps the previous certificate.
-    pub fn during_hold(self, mut repair: Instructions) -> Instructions {
-        if self.mode() == Mode::Folder && self.settings().state_dir.is_none() {
-            let warning =
-                "Without --state-dir, the previous certificate is lost when the gateway stops. ";
-            repair.text.insert_str(0, warning);
-        }
-        repair
     }
 
     /// Returns instructions for a certificate that the CA wants renewed earlier than its ACME
@@ -324,96 +308,6 @@ impl Repairs<'_> {
                    what they offer. To see what other clients negotiate"
                 .into(),
             code: self.command(&format!("handshakes {}", quote(&host.to_string()))),
-        }
-    }
-
-    /// Returns instructions for clients that reject `pair`, the renewal in `secret`.
-    pub fn rejected(
-        self,
-        host: &HostPattern,
-        secret: &ObjectName,
-        pair: &KeyPair,
-        history: &TrafficHistory,
-        now: Timestamp,
-    ) -> Instructions {
-        let predecessors = self.0.predecessors.of(secret).iter();
-        let earlier: Vec<_> = predecessors
-            .map(|old| &*old.certificate)
-            .take_while(|old| old.pair.fingerprint != pair.fingerprint)
-            .filter(|old| old.pair.is_accepted_at(now))
-            .collect();
-
-        // Earlier renewals may be as bad. Without traffic to show that, those of the same CA are.
-        let has_worked = |old: &&ServedCertificate| {
-            let traffic = history.of_certificate(host, id(old));
-            let observed = traffic.and_then(|traffic| traffic.baseline.was_accepted());
-            observed.unwrap_or_else(|| !old.pair.lineage.shares_ca_with(&pair.lineage))
-        };
-        let last_good = earlier.iter().rposition(has_worked);
-        let start = last_good.unwrap_or(earlier.len().saturating_sub(1));
-        if let [previous, bad @ ..] = &earlier[start..] {
-            let mut serials: Vec<_> = bad.iter().map(|old| &*old.pair.serial).collect();
-            serials.push(&pair.serial);
-            return self.undo(secret, &serials.join(","), &previous.pair.serial);
-        }
-
-        let mut repair = match self.0.inventory.writer_of(secret) {
-            CertificateWriter::Gateway => self.handshakes(host),
-            CertificateWriter::CertManager(_) => self.certificate(secret),
-            CertificateWriter::File(_) | CertificateWriter::Operator => Instructions {
-                text: format!(
-                    "Restore it yourself, or put a complete chain from a CA that clients trust \
-                     into {}. To see the chain",
-                    self.0.inventory.source_of(secret)
-                ),
-                ..self.handshakes(host)
-            },
-        };
-        let gone =
-            "This replica no longer has the previous certificate, so it cannot undo the renewal. ";
-        repair.text.insert_str(0, gone);
-        repair
-    }
-
-    /// Returns instructions for rejecting `serials`, so that `previous` is served again.
-    fn undo(self, secret: &ObjectName, serials: &str, previous: &str) -> Instructions {
-        let text = format!("Undo the renewal, so that clients get serial {previous} again");
-        let is_secret = matches!(
-            self.0.inventory.writer_of(secret),
-            CertificateWriter::CertManager(_) | CertificateWriter::Operator
-        );
-        if is_secret && self.is_cluster() {
-            let (namespace, name) = (quote(&secret.namespace), quote(&secret.name));
-            let code = format!(
-                "kubectl -n {namespace} annotate secret {name} --overwrite {REJECT_CERTIFICATE}={serials}"
-            );
-            return Instructions { text, code };
-        }
-        if is_secret {
-            return Instructions {
-                text: format!("{text}. Add this to the metadata of Secret {secret}"),
-                code: format!("annotations: {{ {REJECT_CERTIFICATE}: \"{serials}\" }}"),
-            };
-        }
-
-        // Files and issued certificates have no Secret to annotate. Earlier rejections must stay.
-        let earlier = self.settings().reject_certificates.iter();
-        let serials: Vec<_> = earlier
-            .map(ToString::to_string)
-            .chain([serials.to_owned()])
-            .collect();
-        let serials = serials.join(",");
-        match &self.settings().configmap {
-            Some(map) if self.is_cluster() => {
-                let (namespace, name) = (quote(&map.namespace), quote(&map.name));
-                let patch = format!(r#"{{"data":{{"reject-certificates":"{serials}"}}}}"#);
-                let code = format!("kubectl -n {namespace} patch configmap {name} -p '{patch}'");
-                Instructions { text, code }
-            }
-            _ => Instructions {
-                text: format!("{text}. Put this into the settings file"),
-                code: format!("reject-certificates: \"{serials}\""),
-            },
         }
     }
 

@@ -230,10 +230,12 @@ pub(super) fn authorities(
     let mut lists = None;
     let mut objects = Vec::new();
     let mut resolved = Ok(());
+    let mut needs_lists = false;
     for reference in references {
         match read_bundle(store, owner, reference, wrong_kind) {
             Ok(bundle) => {
                 certificates.extend(bundle.certificates().iter().chain(b"\n"));
+                needs_lists |= bundle.needs_lists;
                 if let Some(own) = bundle.lists() {
                     lists
                         .get_or_insert_with(Vec::new)
@@ -245,7 +247,7 @@ pub(super) fn authorities(
         }
     }
 
-    let all = ClientCa::new(&certificates, lists.as_deref());
+    let all = ClientCa::with_lists(&certificates, lists.as_deref(), needs_lists);
 
     // `with_downloads` adds the CRLs that are downloaded for these objects.
     let authorities = all

@@ -6,7 +6,8 @@ use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::CertificateBinding;
 use portcullis_settings::issuer_key::IssuerKey;
 use portcullis_settings::serial::Serial;
-use portcullis_store::objects::{ACCEPT_CERTIFICATE, ACCEPT_ISSUER, REJECT_CERTIFICATE};
+use portcullis_store::decisions::Decision;
+use portcullis_store::objects::{ACCEPT_ISSUER, REJECT_CERTIFICATE};
 
 use super::gate::RenewalGate;
 
@@ -19,12 +20,8 @@ impl RenewalGate<'_> {
     /// Returns whether the operator has accepted the serial number of `pair`, which is from
     /// `secret`.
     pub(crate) fn accepts(&self, secret: &ObjectName, pair: &KeyPair) -> bool {
-        let listed = &self.settings.accept_certificates;
-        is_listed(
-            &pair.serial,
-            listed,
-            self.annotation(secret, ACCEPT_CERTIFICATE),
-        )
+        let mut listed = self.listed(Decision::Accept, secret);
+        listed.any(|listed| Serial::parse(&pair.serial) == Some(listed))
     }
 
     /// Returns whether the operator has rejected `pair`, which is from `secret`, and not also
@@ -70,8 +67,20 @@ impl RenewalGate<'_> {
     }
 
     fn rejects_serial(&self, secret: &ObjectName, serial: &str) -> bool {
-        let listed = &self.settings.reject_certificates;
-        is_listed(serial, listed, self.annotation(secret, REJECT_CERTIFICATE))
+        let mut listed = self.listed(Decision::Reject, secret);
+        listed.any(|listed| Serial::parse(serial).is_some_and(|it| listed.stands_for(&it)))
+    }
+
+    /// Returns the serial numbers that the settings, an annotation or a command list for `secret`.
+    fn listed(&self, decision: Decision, secret: &ObjectName) -> impl Iterator<Item = Serial> {
+        let setting = match decision {
+            Decision::Reject => &self.settings.reject_certificates,
+            Decision::Accept => &self.settings.accept_certificates,
+        };
+        let annotation = self.annotation(secret, decision.annotation());
+        let command = self.store.decisions().serials(decision, secret);
+        let lists = annotation.into_iter().chain(command);
+        lists.flat_map(Serial::parse_each).flatten().chain(setting.iter().cloned())
     }
 
     /// Returns whether the operator has accepted the current certificate in `secret`.
@@ -100,13 +109,7 @@ impl RenewalGate<'_> {
         })
     }
 
-    fn annotation(&self, secret: &ObjectName, key: &str) -> Option<&str> {
+    pub(super) fn annotation(&self, secret: &ObjectName, key: &str) -> Option<&str> {
         Some(self.store.secret(secret)?.metadata.annotations.get(key)?)
     }
-}
-
-fn is_listed(serial: &str, setting: &[Serial], annotation: Option<&str>) -> bool {
-    let annotated = annotation.into_iter().flat_map(Serial::parse_each);
-    let mut all = annotated.flatten().chain(setting.iter().cloned());
-    all.any(|listed| Serial::parse(serial) == Some(listed))
 }

@@ -12,7 +12,7 @@ use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::gate::Flaw;
 use portcullis_certs::keys::{IssuerKind, KeyPairAlgorithm};
-use portcullis_certs::map::{AwaitedCertificate, CertificateBinding, HostCertificates};
+use portcullis_certs::map::{AwaitedCertificate, CertificateBinding, Hold, HostCertificates};
 use portcullis_tls::path::PeerRole;
 
 use self::stand_ins::PreviousCertificate;
@@ -55,6 +55,8 @@ pub(crate) enum SkipReason {
     Waiting(Timestamp),
     /// A later candidate is better, regardless of the history.
     Shadowed(Usability),
+    /// The candidate has the preferred key type, but comes after a publicly trusted certificate.
+    Outranked,
 }
 
 /// Decides which certificates one name serves.
@@ -401,7 +403,7 @@ impl<'a, 'g> Decider<'a, 'g> {
         });
 
         // A listener presents certificates in the order of its references. All other sources go by
-        // key type.
+        // trust and key type.
         if source.keeps_order() {
             // A held certificate, which stays in service because its replacement was rejected,
             // keeps the first place if it had it. It thus keeps its clients, wherever its successor
@@ -416,7 +418,7 @@ impl<'a, 'g> Decider<'a, 'g> {
             };
             certificates.sort_by_key(|binding| !was_first(binding));
         } else {
-            certificates.sort_by_key(key_algorithm);
+            certificates.sort_by_key(|binding| self.order(binding));
         }
     }
 
@@ -498,7 +500,7 @@ impl<'a, 'g> Decider<'a, 'g> {
             SkipReason::Waiting(_) => return true,
             SkipReason::Held(flaw) => Some(flaw),
             SkipReason::Shadowed(Usability::Rejected) => self.gate.own_flaw(pair),
-            SkipReason::Shadowed(_) | SkipReason::Unusable(_) => None,
+            SkipReason::Shadowed(_) | SkipReason::Unusable(_) | SkipReason::Outranked => None,
         };
 
         // These flaws come from a revocation check, or could be fixed by a downloaded issuer.
@@ -525,15 +527,12 @@ impl<'a, 'g> Decider<'a, 'g> {
     /// certificate in service instead of a worse replacement.
     fn finish(mut self, best: SourceSelection<'a>) -> CertificateDecision<'a> {
         let mut served = best.certificates;
-        let is_among = |served: &[CertificateBinding], binding: &CertificateBinding| {
-            let mut all = served.iter();
-            all.any(|it| Arc::ptr_eq(&it.certificate, &binding.certificate))
-        };
+        let admitted = std::mem::take(&mut self.admitted);
 
         // A candidate that passed the renewal checks but lost to a better certificate is reported
         // as shadowed. A source that hands over ranks as `Expiring`, which must not count against
         // the winning source itself. A certificate that is served anyway has not lost.
-        for admitted in std::mem::take(&mut self.admitted) {
+        for admitted in &admitted {
             let usability = match self.gate.usability(admitted.binding) {
                 Usability::Works if admitted.source.hands_over => Usability::Expiring,
                 usability => usability,
@@ -569,6 +568,8 @@ impl<'a, 'g> Decider<'a, 'g> {
         }
 
         self.remember_replaced(&served);
+        self.warn_about_expired_holds(&served);
+        self.report_outranked(&admitted, &served);
 
         // Only certificates that are really served get a warning.
         for (flaw, previous, next) in &self.warnings {
@@ -599,9 +600,13 @@ impl<'a, 'g> Decider<'a, 'g> {
         for old in self.history.iter() {
             self.gate.remember(self.name, old, served);
             self.gate.remember_public_trust(old, served);
-            // Deleting a Secret withdraws its key, even if the Secret returns.
-            if !self.history.had_deletion {
-                self.gate.remember_key(old, served);
+
+            // Deleting a Secret withdraws its key, unless it returns with a doubtful certificate.
+            let has_warning = self.warnings.iter().any(|(_, previous, next)| {
+                previous.certificate.pair.digest == old.certificate.pair.digest && is_among(served, next)
+            });
+            if has_warning || !self.history.had_deletion {
+                self.gate.remember_key(old, served, has_warning);
             }
         }
 
@@ -611,6 +616,24 @@ impl<'a, 'g> Decider<'a, 'g> {
                 (skipped.reason, &skipped.candidate.certificate)
             {
                 self.gate.remember_public_trust(own, served);
+            }
+        }
+    }
+
+    /// Warns about a held certificate that is served now only because its predecessor has expired.
+    fn warn_about_expired_holds(&self, served: &[CertificateBinding]) {
+        for old in self.history.iter() {
+            let before = &old.certificate.pair;
+            let was_held = matches!(old.hold, Some(Hold::Replacement(_)));
+            if !was_held || before.is_accepted_at(self.gate.now) || is_among(served, old) {
+                continue;
+            }
+
+            let Some(next) = served.first().map(|it| &*it.certificate.pair) else {
+                return;
+            };
+            if let Some(flaw) = Flaw::between(&before.lineage, &next.lineage) {
+                self.gate.record_warning(flaw, before, next);
             }
         }
     }
@@ -688,6 +711,11 @@ impl CertificateDecision<'_> {
             _ => Some(Arc::new(entry)),
         }
     }
+}
+
+fn is_among(served: &[CertificateBinding], binding: &CertificateBinding) -> bool {
+    let mut all = served.iter();
+    all.any(|it| Arc::ptr_eq(&it.certificate, &binding.certificate))
 }
 
 fn key_algorithm(binding: &CertificateBinding) -> KeyPairAlgorithm {

@@ -2,7 +2,6 @@
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::digests::Fingerprint;
@@ -15,6 +14,7 @@ use portcullis_settings::Settings;
 use portcullis_store::Store;
 
 use super::backends::BackendClientCertificates;
+use super::predecessors::Predecessor;
 use super::renewal_warnings::{RenewalWarning, RenewalWarnings};
 use super::verification::VerificationCache;
 use crate::Compiled;
@@ -40,7 +40,7 @@ pub struct RenewalGate<'a> {
     pub(super) replaced: RefCell<Vec<(String, Fingerprint)>>,
     /// The certificates that this compile has renewed, by Secret and age.
     pub(super) renewed:
-        RefCell<BTreeMap<(ObjectName, Timestamp, Fingerprint), Arc<ServedCertificate>>>,
+        RefCell<BTreeMap<(ObjectName, Timestamp, Fingerprint), Predecessor>>,
     /// All hosts with routes. Listing them is linear in their number, so it is done on demand.
     routed: OnceCell<BTreeSet<HostPattern>>,
     /// The certificates that hold back a replacement, by their Secret. Also listed on demand.
@@ -121,7 +121,7 @@ impl<'a> RenewalGate<'a> {
         let was_offered = old.ingress.is_none()
             && !file.is_issued()
             && self.settings.default_ssl_certificate.as_ref() != Some(file)
-            && (file.is_path() || pair.hosts().any(|host| host == *name));
+            && (file.is_path() || pair.lists(name));
 
         let stored = self.store.secret(file);
         let is_broken = stored.is_none_or(|stored| stored.is_file() && stored.key_pair().is_none());

@@ -94,7 +94,7 @@ impl RenewalGate<'_> {
         });
 
         let (exact, wider): (Vec<_>, Vec<_>) = files.into_iter().partition(|candidate| {
-            let is_exact = |pair: &KeyPair| pair.hosts().any(|host| host == *name);
+            let is_exact = |pair: &KeyPair| pair.lists(name);
             match candidate.pair() {
                 Some(pair) => is_exact(pair),
                 // An unusable file has no names, so its previous certificate decides.

@@ -61,7 +61,7 @@ impl RenewalGate<'_> {
             && warning.flaw == flaw
         {
             message += &format!(
-                " (this warning ends on {}; if clients reject it, see reject-certificate)",
+                " (this warning ends on {}; if clients reject it, see portcullis certs undo)",
                 date(warning.until)
             );
         }
@@ -73,8 +73,8 @@ impl RenewalGate<'_> {
         let cause = if self.predecessors_in(secret).next().is_some() {
             "the previous one lacks one of its names, is rejected too, or waits for its revocation check"
         } else {
-            "this replica has no previous one (a replaced key is kept in memory for a day, unless \
-             it expires, is revoked, or its Secret is deleted)"
+            "this replica has no previous one (a replaced key is kept for a day, and through a \
+             stop only if its renewal had a warning)"
         };
         let flaw = Flaw::Rejected;
         let message = format!(

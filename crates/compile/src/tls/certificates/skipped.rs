@@ -34,7 +34,7 @@ impl RenewalGate<'_> {
                 self.describe_unusable(candidate, problem, &HostPattern::Any)
                     .0,
             ),
-            SkipReason::Waiting(_) | SkipReason::Shadowed(_) => None,
+            SkipReason::Waiting(_) | SkipReason::Shadowed(_) | SkipReason::Outranked => None,
         }
     }
 
@@ -110,8 +110,17 @@ impl RenewalGate<'_> {
             SkipReason::Waiting(_) => None,
             // A fallback is the certificate of the wildcard or the default one, and is reported
             // under its own name.
-            SkipReason::Shadowed(_) if matches!(skipped.source.kind, CandidateKind::Fallback) => {
+            SkipReason::Shadowed(_) | SkipReason::Outranked if matches!(skipped.source.kind, CandidateKind::Fallback) => {
                 None
+            }
+            SkipReason::Outranked => {
+                let message = format!(
+                    "the certificate of {} is not publicly trusted, so clients get the public one, \
+                     unless they support only {}",
+                    self.describe_source(candidate),
+                    candidate.pair()?.algorithm.name()
+                );
+                Some(Finding::warning(Reason::HostConflict, message))
             }
             SkipReason::Shadowed(usability) => {
                 self.explain_shadowed(name, skipped, usability, decision)

@@ -83,9 +83,11 @@ impl RenewalGate<'_> {
         }
 
         // A `ca.crt` may be meant for client certificates. It counts as the issuer only if it
-        // verifies the predecessor.
+        // verifies the predecessor. It is often a leftover, which says nothing against a chain that
+        // has its own root.
         let is_within_ca = |pair| self.against_ca(secret, pair) == Some(Ok(()));
-        let leaves_ca = !is_within_ca(next) && is_within_ca(previous);
+        let has_own_root = next.lineage.is_complete && next.lineage.origin != IssuerKind::SelfSigned;
+        let leaves_ca = !has_own_root && !is_within_ca(next) && is_within_ca(previous);
 
         // `is_rollback` means that `next` undoes a change that caused a warning, so it returns to a
         // CA that clients accepted before.

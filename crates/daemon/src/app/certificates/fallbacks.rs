@@ -41,6 +41,7 @@ use self::report::ReportBuilder;
 use super::gate_state::GateState;
 use crate::app::config::ConfigState;
 use crate::app::handover::successor_state::SuccessorState;
+use crate::app::inputs::state_dir;
 use crate::runtime::wait_until;
 
 /// How often an unready replica checks whether its wait is over.
@@ -322,7 +323,7 @@ impl Fallbacks {
             };
         }
 
-        match (&settings.state_dir, gate.store_error()) {
+        match (state_dir::for_certificates(settings), gate.store_error()) {
             (None, _) => FallbackPersistence::Off("state-dir is not set".into()),
             (Some(_), Some(error)) => FallbackPersistence::Failed(error.to_owned()),
             (Some(_), None) => FallbackPersistence::Kept,

@@ -2,7 +2,8 @@
 //! warnings, and the intermediates that completed chains.
 //!
 //! The next generation gets all of it. The [`HoldFile`] stores it for the next start, but includes
-//! a private key only while its certificate is held in place of another.
+//! a private key only while its certificate is held in place of another, or for a day after a renewal
+//! with a warning.
 
 pub(crate) mod hold_file;
 #[cfg(test)]
@@ -22,6 +23,7 @@ use portcullis_certs::gate::Rejection;
 use portcullis_certs::keys::{CaCertificate, KeyPair};
 use portcullis_certs::map::{CertificateBinding, Hold, ServedCertificate};
 use portcullis_compile::Compiled;
+use portcullis_compile::tls::certificates::predecessors::Predecessor;
 use portcullis_compile::tls::certificates::renewal_warnings::{RenewalWarning, RenewalWarnings};
 use portcullis_compile::tls::certificates::{EarlierLeaves, rank};
 use portcullis_compile::tls::holds::{HeldCertificates, HoldSlot};
@@ -34,8 +36,9 @@ use serde::{Deserialize, Serialize};
 
 use self::hold_file::HoldFile;
 use self::suspended_holds::{SuspendedHolds, has_same_pair};
+use super::predecessors::{self, SavedPredecessor};
 use crate::app::config::ConfigState;
-use crate::app::inputs::state_dir::StateFileAuthor;
+use crate::app::inputs::state_dir::{self, StateFileAuthor};
 
 /// The part of the gate's knowledge that cannot be computed again from the current objects.
 #[derive(Default)]
@@ -45,6 +48,9 @@ pub(crate) struct GateState {
     renewal_warnings: RenewalWarnings,
     earlier_leaves: Arc<EarlierLeaves>,
     intermediates: Vec<(Arc<str>, CaCertificate)>,
+    /// The predecessors that are stored, and the revision at which they were copied.
+    pub predecessors: Vec<Predecessor>,
+    predecessors_revision: u64,
     /// Whether the state was read from the file, rather than passed on by a running generation.
     is_from_file: bool,
     /// Whether the file's permissions have prevented this gateway from reading it.
@@ -190,6 +196,9 @@ impl GateState {
     pub fn apply_to(&self, compiled: &mut Compiled, store: &mut Store) {
         compiled.renewal_warnings = self.renewal_warnings.clone();
         compiled.earlier_leaves = self.earlier_leaves.clone();
+        for old in &self.predecessors {
+            predecessors::restore(old.clone(), compiled, store);
+        }
 
         for (namespace, certificate) in &self.intermediates {
             store.apply(Event::Intermediates(
@@ -237,6 +246,13 @@ impl GateState {
                 .used_intermediates()
                 .map(|(namespace, certificate)| (namespace.clone(), certificate.clone()))
                 .collect();
+            has_changed = true;
+        }
+
+        let revision = compiled.predecessors.stored_revision;
+        if std::mem::replace(&mut self.predecessors_revision, revision) != revision {
+            let stored = compiled.predecessors.iter().filter(|old| old.is_stored());
+            self.predecessors = stored.cloned().collect();
             has_changed = true;
         }
 
@@ -410,6 +426,7 @@ impl GateState {
                 state.restore(saved, &mut restored);
             }
             state.restore_memory(file.memory);
+            state.predecessors = file.predecessors.iter().filter_map(SavedPredecessor::parse).collect();
             state.is_from_file = true;
         }
         state
@@ -432,7 +449,7 @@ impl GateState {
     /// Writes the file, unless that could overwrite keys that this process was not permitted to
     /// read.
     fn write(&mut self, settings: &Settings) {
-        let Some(state_dir) = &settings.state_dir else {
+        let Some(state_dir) = &state_dir::for_certificates(settings) else {
             return;
         };
 
@@ -508,6 +525,7 @@ impl GateState {
         HoldFile {
             author: StateFileAuthor::of(settings),
             held: entries,
+            predecessors: predecessors::save(&self.predecessors),
             memory: self.memory(),
         }
     }

@@ -241,7 +241,7 @@ impl AutomaticIssuers {
                 .certificates
                 .iter()
                 .any(|host| matches!(host, HostPattern::Wildcard(_)));
-        let affects_orders = changes.unusable_files && compiled.snapshot.settings.acme_spare;
+        let affects_orders = changes.unusable_files && self.acme.is_some();
 
         // These changes can affect any host, so every candidate is evaluated again.
         if changes.all_hosts || covers_others || has_new_files || affects_orders || has_new_settings

@@ -1,4 +1,4 @@
-//! Passes replaced key pairs to the next generation. They only travel through memory.
+//! Replaced key pairs in the form in which other processes get them.
 
 use std::sync::Arc;
 
@@ -6,52 +6,68 @@ use portcullis_base::clock::Timestamp;
 use portcullis_base::text::SecretText;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::ServedCertificate;
-use portcullis_compile::tls::certificates::predecessors::{Predecessor, Predecessors};
+use portcullis_compile::Compiled;
+use portcullis_compile::tls::certificates::predecessors::Predecessor;
+use portcullis_store::Store;
 use portcullis_store::objects::ObjectName;
 use serde::{Deserialize, Serialize};
-
-use crate::app::config::ConfigState;
 
 /// Other versions read this, so the meaning of a field must never change.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct SavedPredecessor {
-    secret: (String, String),
+    #[serde(flatten)]
+    pub record: PredecessorRecord,
+    pub pem: SecretText,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct PredecessorRecord {
+    pub secret: (String, String),
     secret_created: Option<Timestamp>,
     until: Timestamp,
-    pem: SecretText,
+    #[serde(default)]
+    has_warning: bool,
 }
 
-pub(crate) fn save(predecessors: &Predecessors) -> Vec<SavedPredecessor> {
-    let saved = |Predecessor { certificate, until }: &Predecessor| {
-        let secret = certificate.secret.as_ref()?;
-        Some(SavedPredecessor {
+impl PredecessorRecord {
+    pub fn of(old: &Predecessor) -> Option<Self> {
+        let secret = old.certificate.secret.as_ref()?;
+        Some(Self {
             secret: (secret.namespace.to_string(), secret.name.to_string()),
-            secret_created: certificate.secret_created,
-            until: *until,
-            pem: certificate.pair.to_pem().into(),
+            secret_created: old.certificate.secret_created,
+            until: old.until,
+            has_warning: old.has_warning,
         })
-    };
-    predecessors.iter().filter_map(saved).collect()
+    }
+
+    pub fn with_key(&self, pem: &SecretText) -> Option<Predecessor> {
+        let pair = KeyPair::parse(pem.as_bytes(), pem.as_bytes()).ok()?;
+        let (namespace, name) = &self.secret;
+        let certificate = ServedCertificate {
+            secret_created: self.secret_created,
+            ..ServedCertificate::new(Arc::new(pair), Some(ObjectName::of_stored(namespace, name)))
+        };
+        Some(Predecessor { certificate: certificate.into(), until: self.until, has_warning: self.has_warning, grace_end: None })
+    }
 }
 
-pub(crate) fn restore(all: Vec<SavedPredecessor>, config: &mut ConfigState) {
-    for saved in all {
-        let Ok(pair) = KeyPair::parse(saved.pem.as_bytes(), saved.pem.as_bytes()) else {
-            continue;
-        };
-
-        // The Secret may have been deleted or rejected during the restart.
-        let (namespace, name) = &saved.secret;
-        let secret = ObjectName::of_stored(namespace, name);
-        config.store.touch_secret(&secret);
-
-        let certificate = ServedCertificate {
-            secret_created: saved.secret_created,
-            ..ServedCertificate::new(Arc::new(pair), Some(secret))
-        };
-        config.compiled.predecessors.push(Predecessor {
-            certificate: certificate.into(),
-            until: saved.until,
-        });
+impl SavedPredecessor {
+    pub fn parse(&self) -> Option<Predecessor> {
+        self.record.with_key(&self.pem)
     }
+}
+
+pub(crate) fn save<'a>(all: impl IntoIterator<Item = &'a Predecessor>) -> Vec<SavedPredecessor> {
+    let saved = |old: &Predecessor| {
+        Some(SavedPredecessor { record: PredecessorRecord::of(old)?, pem: old.certificate.pair.to_pem().into() })
+    };
+    all.into_iter().filter_map(saved).collect()
+}
+
+/// Offers `old` to the next compile, which forgets it if its Secret was deleted or accepted meanwhile.
+pub(crate) fn restore(old: Predecessor, compiled: &mut Compiled, store: &mut Store) {
+    if let Some(secret) = &old.certificate.secret {
+        store.touch_secret(secret);
+    }
+    compiled.predecessors.restore(old);
 }

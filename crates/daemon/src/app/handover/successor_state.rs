@@ -26,6 +26,7 @@ use crate::app::certificates::gate_state::{
     GateState, RestoredCertificates, SavedBinding, SavedMemory,
 };
 use crate::app::certificates::kept_lists::{CrlCache, SavedList};
+use crate::app::certificates::predecessors::{self, SavedPredecessor};
 use crate::app::config::ConfigState;
 use crate::supervisor::handover_state::HandoverState;
 use crate::supervisor::link::SupervisorLink;
@@ -70,6 +71,8 @@ struct SuccessorEntry {
     memory: Option<SavedMemory>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     list: Option<SavedList>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    predecessor: Option<SavedPredecessor>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_new_replica: bool,
 }
@@ -145,6 +148,7 @@ impl SuccessorState {
         if let Some(list) = entry.list {
             self.lists.restore(list);
         }
+        self.gate.predecessors.extend(entry.predecessor.and_then(|it| it.parse()));
         self.is_new_replica |= entry.is_new_replica;
 
         let certificate = entry.gateway.unwrap_or(entry.certificate);
@@ -327,6 +331,12 @@ impl SuccessorState {
                     fingerprint,
                     withdrawal,
                 }),
+                ..SuccessorEntry::default()
+            });
+        }
+        for predecessor in predecessors::save(&self.gate.predecessors) {
+            entries.push(SuccessorEntry {
+                predecessor: Some(predecessor),
                 ..SuccessorEntry::default()
             });
         }

@@ -72,6 +72,14 @@ pub(crate) fn manifest_cache(settings: &Settings) -> Option<PathBuf> {
     is_stored.then(|| folder.join(MANIFEST_CACHE))
 }
 
+/// Returns the folder for the gate's state. On one machine it needs no `state-dir`, because the
+/// gateway can have the only copy of a key.
+pub(crate) fn for_certificates(settings: &Settings) -> Option<PathBuf> {
+    let has_default = settings.keep_objects && settings.source == SourceKind::Directory;
+    let default = || state_files::folder(None).ok().filter(|_| has_default);
+    settings.state_dir.clone().or_else(default)
+}
+
 /// Returns the file for the backends that fail when the gateway stops. Like the manifests, it needs
 /// no `state-dir`.
 pub(crate) fn failing_backends(settings: &Settings) -> Option<StateFile> {

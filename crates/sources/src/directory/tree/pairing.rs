@@ -56,10 +56,21 @@ impl Tree {
             return Ok((self.read_single(place, file)?, stamps));
         }
 
-        self.again.extend(self.unpaired.set(place, None));
+        let read = read::read(unit);
+        let pair = match (&read, &unit.key) {
+            (Ok(([certificate, _], _)), Some(key)) => {
+                FileContents::certificates(certificate).map(|contents| UnpairedFile {
+                    file: unit.path.to_path_buf(),
+                    contents,
+                    key_file: Some(key.clone()),
+                })
+            }
+            _ => None,
+        };
+        self.again.extend(self.unpaired.set(place, pair));
         self.set_ca_file(place, &[]);
         self.set_trust_file(place, None);
-        read::read(unit).map(|(contents, stamps)| (GroupRead::Contents(contents), stamps))
+        read.map(|(contents, stamps)| (GroupRead::Contents(contents), stamps))
     }
 
     /// Reports the CA certificates of a single file, if it has an intermediate or had one before.
@@ -95,6 +106,7 @@ impl Tree {
             half: UnpairedFile {
                 file: file.to_owned(),
                 contents: FileContents::of(&bytes),
+                key_file: None,
             },
             authorities: CaCertificate::all_of(&bytes),
             bytes,

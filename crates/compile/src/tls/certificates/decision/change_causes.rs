@@ -72,6 +72,7 @@ impl Decider<'_, '_> {
                 false
             }
             SkipReason::Unusable(_) => true,
+            SkipReason::Outranked => false,
             SkipReason::Shadowed(usability) => usability < Usability::Expiring,
             SkipReason::Held(flaw) if !flaw.may_be_intended() => true,
             // If the name used `served` by choice and now moves straight to another CA, the

@@ -2,10 +2,11 @@
 //! client gets the first that it supports. So a change to one key type can affect the clients of
 //! another.
 
+use portcullis_certs::keys::{IssuerKind, KeyPairAlgorithm};
 use portcullis_certs::map::{CertificateBinding, Hold};
 use portcullis_tls::path::PeerRole;
 
-use super::{Decider, SkipReason, key_algorithm};
+use super::{AdmittedCertificate, SkippedCertificate, is_among, Decider, SkipReason, key_algorithm};
 use crate::tls::certificates::configured::{CandidateKind, CandidateSource, ConfiguredCertificate};
 use crate::tls::certificates::verdict::{CertificateChange, GateVerdict, KeyTypeChange};
 use crate::tls::certificates::verification::ChangeCause;
@@ -44,7 +45,7 @@ impl<'a> Decider<'a, '_> {
         let loses_clients = |old: &&CertificateBinding| match source.successor_of(old) {
             Some(successor) => {
                 successor.is_supplement && !candidate.is_supplement
-                    || source.prefers(candidate, old)
+                    || source.prefers(candidate, old, self.order(next) < self.order(old))
             }
             None => true,
         };
@@ -63,6 +64,25 @@ impl<'a> Decider<'a, '_> {
             .chain(first.filter(loses_clients))
             .cloned()
             .collect()
+    }
+
+    /// Returns the key by which a name's certificates are offered, lowest first. Clients announce the
+    /// key types that they support, but not the CAs that they trust, so trust comes first.
+    pub(super) fn order(&self, binding: &CertificateBinding) -> (bool, bool, KeyPairAlgorithm) {
+        let pair = &binding.certificate.pair;
+        let is_public = pair.lineage.origin == IssuerKind::Public || self.gate.is_public(pair);
+        (pair.is_merkle_tree, !is_public, pair.algorithm)
+    }
+
+    /// Records the candidates that no client gets in spite of their preferred key type.
+    pub(super) fn report_outranked(&mut self, admitted: &[AdmittedCertificate<'a>], served: &[CertificateBinding]) {
+        let [first, others @ ..] = served else { return };
+        for AdmittedCertificate { source, candidate, binding } in admitted {
+            if !source.keeps_order() && is_among(others, binding) && key_algorithm(binding) < key_algorithm(first) {
+                let reason = SkipReason::Outranked;
+                self.decision.skipped.push(SkippedCertificate { source, candidate, reason, kept: Vec::new() });
+            }
+        }
     }
 
     /// Returns whether a fallback has an acceptable certificate with the key type of `old`. A
@@ -205,18 +225,12 @@ impl CandidateSource<'_> {
     }
 
     /// Returns whether a client that supports both key types gets the candidate instead of `old`.
-    pub(super) fn prefers(
-        &self,
-        candidate: &ConfiguredCertificate,
-        old: &CertificateBinding,
-    ) -> bool {
-        if self.keeps_order() {
-            let other = self.successor_of(old);
-            other.is_some_and(|other| candidate.position < other.position)
-        } else {
-            candidate
-                .pair()
-                .is_some_and(|pair| pair.algorithm < key_algorithm(old))
+    /// `ranks_first` is the answer for a source that is sorted.
+    fn prefers(&self, candidate: &ConfiguredCertificate, old: &CertificateBinding, ranks_first: bool) -> bool {
+        if !self.keeps_order() {
+            return ranks_first;
         }
+        let other = self.successor_of(old);
+        other.is_some_and(|other| candidate.position < other.position)
     }
 }

@@ -67,7 +67,7 @@ fn predecessor(
         .filter(|old| *name == HostPattern::Any || old.certificate.pair.covers(name));
     let mut versions = earlier
         .map(|old| CertificateBinding {
-            certificate: old.certificate.clone(),
+            certificate: old.certificate,
             hold: None,
             rejection: None,
             ..current.clone()

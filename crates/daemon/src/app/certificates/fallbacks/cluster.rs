@@ -24,6 +24,7 @@ use super::document::{FallbackEntries, FallbackEntry, MOUNTED_SHARD, SHARDS};
 use super::entries;
 use super::shard::{FallbackShard, ShardState};
 use crate::app::certificates::gate_state::GateState;
+use crate::app::certificates::predecessors;
 use crate::app::config::ConfigState;
 use crate::app::handover::successor_state::SuccessorState;
 use crate::app::wall_clock::WallClock;
@@ -152,6 +153,11 @@ impl ClusterStorage {
                 add(entry, &|| binding.certificate.pair.to_pem());
             }
         }
+        for old in &gate.predecessors {
+            if let Some(entry) = entries::from_predecessor(old) {
+                add(entry, &|| old.certificate.pair.to_pem());
+            }
+        }
         for (namespace, certificate) in gate.intermediates() {
             let entry = entries::from_intermediate(namespace, certificate.fingerprint);
             add(entry, &|| pem::encode("CERTIFICATE", &certificate.der));
@@ -238,6 +244,12 @@ impl ClusterStorage {
                             entries::to_binding(&config.store, &held, pair.clone())
                     {
                         offers.push(slot, binding);
+                    }
+                }
+                FallbackEntry::Predecessor { record, .. } => {
+                    let old = record.with_key(&pem);
+                    if let Some(old) = old.filter(|it| !state.is_revoked(&it.certificate.pair.fingerprint)) {
+                        predecessors::restore(old, &mut config.compiled, &mut config.store);
                     }
                 }
                 FallbackEntry::Revoked(revoked) => {

@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use crate::app::certificates::gate_state::SavedHold;
+use crate::app::certificates::predecessors::PredecessorRecord;
 
 /// The number of Secrets. A Role lists their names, so it is fixed.
 pub(super) const SHARDS: usize = 16;
@@ -36,6 +37,11 @@ pub(super) type FallbackEntries = BTreeMap<FallbackEntry, Arc<SecretText>>;
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub(super) enum FallbackEntry {
     Held(HeldEntry),
+    /// A key pair that a renewal with a warning has replaced.
+    Predecessor {
+        content: String,
+        record: PredecessorRecord,
+    },
     /// A CA certificate that completes chains in the namespace.
     Intermediate {
         namespace: String,
@@ -159,6 +165,7 @@ impl FallbackEntry {
     fn content(&self) -> &str {
         match self {
             Self::Held(HeldEntry { content, .. })
+            | Self::Predecessor { content, .. }
             | Self::Intermediate { content, .. }
             | Self::Revoked(RevokedEntry { content, .. })
             | Self::Mounted(WorkingFiles { content, .. })
@@ -171,6 +178,7 @@ impl FallbackEntry {
     fn namespace(&self) -> &str {
         match self {
             Self::Held(held) => &held.ingress.as_ref().unwrap_or(&held.secret).0,
+            Self::Predecessor { record, .. } => &record.secret.0,
             Self::Intermediate { namespace, .. }
             | Self::Revoked(RevokedEntry { namespace, .. }) => namespace,
             // Mounted files belong to the operator, and have a share that no tenant can use.
@@ -229,12 +237,22 @@ struct NamespaceUsage {
     contents: BTreeMap<String, usize>,
 }
 
-/// Removes entries until the rest fits into a Secret.
+/// Removes entries until the rest fits into a Secret. Predecessors only get the room that is left,
+/// because no client needs them yet.
+pub(super) fn fit(entries: &mut FallbackEntries) {
+    let is_predecessor = |entry: &FallbackEntry, _: &mut _| matches!(entry, FallbackEntry::Predecessor { .. });
+    let mut predecessors = FallbackEntries::from_iter(entries.extract_if(.., is_predecessor));
+    let used = fit_into(entries, MAX_BYTES);
+    fit_into(&mut predecessors, MAX_BYTES - used);
+    entries.append(&mut predecessors);
+}
+
+/// Removes entries until the rest has at most `limit` bytes, and returns that size.
 ///
 /// They are always taken from the namespace that uses the most. So a namespace can use what the
 /// others leave, but never displaces one that is within an equal share. All replicas remove the
 /// same entries.
-pub(super) fn fit(entries: &mut FallbackEntries) {
+fn fit_into(entries: &mut FallbackEntries, limit: usize) -> usize {
     let mut by_namespace = BTreeMap::<String, NamespaceUsage>::new();
     for (entry, pem) in entries.iter() {
         let usage = by_namespace
@@ -260,7 +278,7 @@ pub(super) fn fit(entries: &mut FallbackEntries) {
         .map(|(name, usage)| (usage, name))
         .collect();
     let mut removed = Vec::new();
-    while total > MAX_BYTES
+    while total > limit
         && let Some((mut usage, namespace)) = largest_first.pop()
         && let Some((content, bytes)) = usage.contents.pop_last()
     {
@@ -277,6 +295,7 @@ pub(super) fn fit(entries: &mut FallbackEntries) {
             .binary_search_by_key(&key, |(namespace, content)| (namespace, content))
             .is_err()
     });
+    total
 }
 
 /// Returns the encoded size of an entry, including the comma after it.

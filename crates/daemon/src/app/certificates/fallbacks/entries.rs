@@ -8,12 +8,14 @@ use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::{CertificateBinding, ServedCertificate};
 use portcullis_certs::ocsp::status::{NegativeStatus, OcspReport, OcspState};
 use portcullis_certs::revocation::{CrlAnswer, CrlRevocation, RevocationCheck, RevocationStatus};
+use portcullis_compile::tls::certificates::predecessors::Predecessor;
 use portcullis_compile::tls::holds::HoldSlot;
 use portcullis_store::objects::ObjectName;
 use portcullis_store::{Event, Store};
 
 use super::document::{FallbackEntry, HeldEntry, RevokedEntry, SecretIdentity};
 use crate::app::certificates::gate_state::SavedHold;
+use crate::app::certificates::predecessors::PredecessorRecord;
 
 /// Returns the entry for a hold, or `None` if `binding` is not held or its Secret was deleted.
 pub(super) fn from_hold(
@@ -35,6 +37,13 @@ pub(super) fn from_hold(
         listener,
         ingress: binding.ingress.as_ref().map(fields),
     }))
+}
+
+pub(super) fn from_predecessor(old: &Predecessor) -> Option<FallbackEntry> {
+    Some(FallbackEntry::Predecessor {
+        content: HEXLOWER.encode(old.certificate.pair.digest.as_bytes()),
+        record: PredecessorRecord::of(old)?,
+    })
 }
 
 pub(super) fn from_intermediate(namespace: &str, certificate: Fingerprint) -> FallbackEntry {

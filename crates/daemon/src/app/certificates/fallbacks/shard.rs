@@ -242,7 +242,7 @@ impl FallbackShard {
             // replicas can use different ones for a long time. The rest stays until a crashed pod's
             // replacement has started.
             let stay = match entry {
-                FallbackEntry::Held(_) => OTHER_KEY_STAYS,
+                FallbackEntry::Held(_) | FallbackEntry::Predecessor { .. } => OTHER_KEY_STAYS,
                 FallbackEntry::Intermediate { .. } => OTHER_INTERMEDIATE_STAYS,
                 FallbackEntry::Revoked(_)
                 | FallbackEntry::Mounted(_)

@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use super::{SavedBinding, SavedMemory};
-use crate::app::inputs::state_dir::StateFileAuthor;
+use crate::app::certificates::predecessors::SavedPredecessor;
+use crate::app::inputs::state_dir::{self, StateFileAuthor};
 
 const NAME: &str = "held-certificates";
 const DAMAGED: &str = "held-certificates.damaged";
@@ -25,6 +26,8 @@ const ID_SIZE: usize = 8;
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct HoldFile {
     pub held: Vec<SavedBinding>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub predecessors: Vec<SavedPredecessor>,
     #[serde(flatten)]
     pub memory: SavedMemory,
     #[serde(default)]
@@ -37,7 +40,7 @@ impl HoldFile {
     pub fn load(settings: &Settings) -> Option<Self> {
         let mut newest = None;
         let mut is_any_damaged = false;
-        for file in existing_files(settings.state_dir.as_deref()?) {
+        for file in existing_files(&state_dir::for_certificates(settings)?) {
             match read(&file) {
                 LoadedState::Whole(content) if content.author == StateFileAuthor::of(settings) => {
                     return Some(content);
@@ -58,8 +61,9 @@ impl HoldFile {
         if is_any_damaged {
             return None;
         }
-        // The manifests may have moved, so another author's file counts too.
-        newest
+        // The manifests may have moved, so another author's file counts too. But unrelated
+        // gateways share the default folder.
+        newest.filter(|_| settings.state_dir.is_some())
     }
 
     /// Fails if a file exists but may not be read. It may have the only copy of a key, so nothing
@@ -76,7 +80,7 @@ impl HoldFile {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.held.is_empty() && self.memory.is_empty()
+        self.held.is_empty() && self.predecessors.is_empty() && self.memory.is_empty()
     }
 
     /// Replaces the file, or deletes it if there is nothing to store. Errors name the file.
@@ -142,7 +146,7 @@ fn failure(file: &StateFile, error: &io::Error) -> String {
 
 /// Deletes the temporary files with keys that a killed process has left behind.
 pub(crate) fn remove_abandoned_drafts(settings: &Settings) {
-    if let Some(state_dir) = &settings.state_dir {
+    if let Some(state_dir) = &state_dir::for_certificates(settings) {
         state_files::remove_abandoned_drafts(state_dir);
     }
 }

@@ -1,0 +1,165 @@
+//! `portcullis certs undo` and `certs accept`. The gateway says what to write and where, because its
+//! admin port is read-only.
+
+mod places;
+
+use std::process::ExitCode;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, bail};
+use clap::Args;
+use portcullis_admin::{RenewalRequest, RenewalState};
+use portcullis_base::text::printable;
+use portcullis_store::decisions::Decision;
+
+use self::places::SerialList;
+use crate::admin::{AdminOutput, encoded};
+use crate::cluster::ClusterClient;
+use crate::output::EscapedText;
+use crate::report::TargetArgs;
+
+const POLL: Duration = Duration::from_millis(250);
+const LOST: &str = "the gateway has no previous certificate for it. It keeps one for a day, and through a stop \
+                    only if the renewal had a warning and is no mounted file. Restore it from a backup, \
+                    or refer to the previous Secret again";
+
+#[derive(Args, Clone, Debug)]
+pub struct DecideArgs {
+    /// Host name, wildcard or IP address
+    host: String,
+    /// Seconds to wait until the gateway serves the certificate
+    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
+    timeout: u64,
+    #[command(flatten)]
+    target: TargetArgs,
+}
+
+/// One command, and the gateway or the replicas that it addresses.
+struct Command {
+    args: DecideArgs,
+    cluster: Option<ClusterClient>,
+}
+
+impl DecideArgs {
+    pub fn run(self, decision: Decision) -> anyhow::Result<ExitCode> {
+        let command = Command { cluster: self.target.connect()?, args: self };
+        let host = printable(&command.args.host);
+        let states = match decision {
+            Decision::Reject => command.undo().with_context(|| format!("the renewal of {host} is not undone"))?,
+            Decision::Accept => command.accept().with_context(|| format!("no renewal of {host} is accepted"))?,
+        };
+        command.print(&states)?;
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+impl Command {
+    fn undo(&self) -> anyhow::Result<Vec<RenewalState>> {
+        let states = self.states()?;
+        // Repeating the command must not go back further.
+        if states.iter().all(|state| state.is_undone) {
+            return Ok(states);
+        }
+
+        let requests = states.iter().filter_map(|state| state.undo.as_ref());
+        let Some(request) = requests.max_by_key(|it| (it.result.is_some(), it.serials.len())) else {
+            match states.iter().find_map(|state| state.hold.as_ref()) {
+                Some(hold) => bail!("the gateway holds it already: {}", printable(hold)),
+                None => bail!(LOST),
+            }
+        };
+
+        let list = self.list(Decision::Reject, request)?;
+        let earlier = list.add(&request.serials)?;
+        let serves_rejected = |state: &RenewalState| state.served.iter().any(|it| request.serials.contains(&it.serial));
+
+        // Without a predecessor, the gateway needs no time to check one.
+        let has_failed = |state: &RenewalState| request.result.is_none() && state.served.iter().any(|it| it.is_rejected);
+        let states = self.wait(|state| !serves_rejected(state) || has_failed(state))?;
+        if states.iter().any(serves_rejected) {
+            list.write(earlier)?;
+            bail!(LOST);
+        }
+        Ok(states)
+    }
+
+    fn accept(&self) -> anyhow::Result<Vec<RenewalState>> {
+        let states = self.states()?;
+        let Some(request) = states.iter().find_map(|state| state.accept.as_ref()) else {
+            return match states.iter().find_map(|state| state.hold.as_ref()) {
+                Some(hold) => bail!("no client would work with it: {}", printable(hold)),
+                None => Ok(states),
+            };
+        };
+
+        self.list(Decision::Accept, request)?.add(&request.serials)?;
+        self.wait(|state| {
+            let is_open = state.accept.as_ref().is_some_and(|it| it.serials == request.serials);
+            !is_open && state.served.iter().any(|it| request.serials.contains(&it.serial))
+        })
+    }
+
+    fn list<'a>(&'a self, decision: Decision, request: &'a RenewalRequest) -> anyhow::Result<SerialList<'a>> {
+        SerialList::open(decision, request, &self.args.target.admin, self.cluster.as_ref())
+    }
+
+    fn wait(&self, is_done: impl Fn(&RenewalState) -> bool) -> anyhow::Result<Vec<RenewalState>> {
+        let started = Instant::now();
+        while started.elapsed() < Duration::from_secs(self.args.timeout) {
+            sleep(POLL);
+            // The gateway may be restarting.
+            if let Ok(states) = self.states()
+                && states.iter().all(&is_done)
+            {
+                return Ok(states);
+            }
+        }
+        bail!("the request is stored, but has had no effect for {} s: see portcullis problems", self.args.timeout)
+    }
+
+    /// Asks the gateway, or each replica that responds.
+    fn states(&self) -> anyhow::Result<Vec<RenewalState>> {
+        let path = format!("/api/v1/renewal?name={}", encoded(&self.args.host));
+        let mut answers = Vec::new();
+        match &self.cluster {
+            None => answers.push(self.args.target.admin.get(&path)?),
+            Some(cluster) => {
+                let mut failure = String::new();
+                for replica in cluster.run(cluster.replicas())? {
+                    match cluster.run(cluster.get(&replica, &path))? {
+                        Ok(answer) => answers.push(answer),
+                        Err(why) if replica.is_ready => bail!("pod {}: {why}", replica.pod),
+                        Err(why) => failure = why,
+                    }
+                }
+                anyhow::ensure!(!answers.is_empty(), "no replica responds: {failure}");
+            }
+        }
+
+        let states: Vec<RenewalState> = answers.into_iter().map(serde_json::from_value).collect::<Result<_, _>>()?;
+        if states.iter().all(|state| state.served.is_empty()) {
+            bail!("the gateway has no certificate for this name: portcullis certs lists the names");
+        }
+        Ok(states)
+    }
+
+    fn print(&self, states: &[RenewalState]) -> anyhow::Result<()> {
+        let Some(state) = states.first() else { return Ok(()) };
+        if self.args.target.admin.output == AdminOutput::Json {
+            return Ok(EscapedText::json(&serde_json::to_value(state)?)?.print()?);
+        }
+
+        let mut text = EscapedText::default();
+        for it in &state.served {
+            text.line(format!(
+                "{} gets serial {} of {}, issued by {}, valid until {}.",
+                self.args.host, it.serial, it.source, it.issuer, it.valid_until
+            ));
+        }
+        if state.is_undone {
+            text.line("The renewal is held. Provide a certificate that clients accept before this one expires.");
+        }
+        Ok(text.print()?)
+    }
+}
