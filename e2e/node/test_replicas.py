@@ -53,6 +53,13 @@ class Replicas(Case):
         run(f"{WAIT} -n default")
         self.assert_fails(f"kubectl portcullis certs wait shop-tls --timeout 1 -n {NAMESPACE}", "shop-tls", NAMESPACE)
 
+    def test_a_rotation_is_undone_and_accepted_on_every_pod(self) -> None:
+        first, second = self.rotate(), self.rotate()
+        run(f"kubectl portcullis certs undo {HOST}")
+        self.assertEqual(self.release.serials(), [first] * 2)
+        run(f"portcullis certs accept {HOST} --cluster")
+        self.assertEqual(self.release.serials(), [second] * 2)
+
     def test_a_rotation_gets_an_event(self) -> None:
         self.rotate()
         uid = get("ingress shop")["metadata"]["uid"]

@@ -169,11 +169,15 @@ mod tests {
         assert_eq!(serving(&json!({})), 0);
     }
 
+    fn supervisor_of(supervisor: u64, generation: u64) -> Result<Pid, RestartError> {
+        local_supervisor(&json!({ "supervisor": supervisor, "pid": generation }))
+    }
+
     #[test]
     fn invalid_process_ids_are_rejected() {
-        assert!(matches!(send_hangup(0, 1), Err(RestartError::NoSupervisor)));
+        assert!(matches!(supervisor_of(0, 1), Err(RestartError::NoSupervisor)));
         assert!(matches!(
-            send_hangup(u64::MAX, 1),
+            supervisor_of(u64::MAX, 1),
             Err(RestartError::NoSupervisor)
         ));
     }
@@ -186,7 +190,7 @@ mod tests {
             .unwrap();
         let (parent, other) = (std::process::id().into(), child.id().into());
         let results = [(parent, other), (other, parent), (other, 0)]
-            .map(|(supervisor, generation)| send_hangup(supervisor, generation));
+            .map(|(supervisor, generation)| supervisor_of(supervisor, generation));
         child.kill().and_then(|()| child.wait()).unwrap();
         assert!(
             results

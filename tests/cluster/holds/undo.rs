@@ -1,7 +1,7 @@
-//! One annotation undoes a renewal on every replica.
+//! One command undoes a renewal on every replica.
 
 use std::fs;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use portcullis_testing::certificates::Authority;
 use portcullis_testing::eventually;
@@ -9,22 +9,21 @@ use portcullis_testing::eventually;
 use super::{HOST, Site, serves, stored, until_fallbacks, until_no_key_is_stored};
 use crate::gateway::Gateway;
 
-/// Returns whether OpenSSL, with only this root, completes a handshake.
-fn openssl_accepts(replica: &Gateway, root: &Authority) -> bool {
+/// Returns whether Node.js, with only this root, completes a handshake. It sends no alert if not.
+fn node_accepts(replica: &Gateway, root: &Authority) -> bool {
+    const SCRIPT: &str = "const [port, servername, ca] = process.argv.slice(1);
+        const options = { port, servername, host: '127.0.0.1', ca: fs.readFileSync(ca) };
+        tls.connect(options, () => process.exit(0)).on('error', () => process.exit(3));";
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, root.pem()).unwrap();
-    let status = Command::new("openssl")
-        .args(["s_client", "-verify_return_error", "-servername", HOST])
-        .args(["-connect", &replica.https_address().to_string(), "-CAfile"])
-        .arg(file.path())
-        .stdin(Stdio::null())
-        .output()
-        .unwrap()
-        .status;
-    status.success()
+
+    let port = replica.https_address().port().to_string();
+    let output = Command::new("node").args(["-e", SCRIPT, &port, HOST]).arg(file.path()).output().unwrap();
+    assert!(matches!(output.status.code(), Some(0 | 3)), "{output:?}");
+    output.status.success()
 }
 
-/// Returns the arguments of the kubectl command that `portcullis problems` prints.
+/// Returns the arguments of the undo that `portcullis problems` prints.
 fn advised_command(replica: &Gateway) -> Option<Vec<String>> {
     let [_, _, admin] = replica.ports();
     let output = Command::new(env!("CARGO_BIN_EXE_portcullis"))
@@ -32,9 +31,8 @@ fn advised_command(replica: &Gateway) -> Option<Vec<String>> {
         .output()
         .unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
-    let line = text.lines().find(|line| line.contains(" annotate "))?;
-    let arguments = line.trim().strip_prefix("kubectl ")?;
-    Some(arguments.split(' ').map(str::to_owned).collect())
+    let line = text.lines().find(|line| line.trim().starts_with("portcullis certs undo "))?;
+    Some(line.split_whitespace().skip(1).map(str::to_owned).collect())
 }
 
 #[test]
@@ -44,33 +42,43 @@ fn the_printed_command_undoes_a_rotation_on_all_replicas() {
     let kubeconfig = site.account(|rules| rules);
     let start = || site.replica_as(&kubeconfig, &[]);
     let mut replicas = vec![start(), start()];
-    assert!(replicas.iter().all(|it| openssl_accepts(it, &site.issuer)));
+    assert!(replicas.iter().all(|it| node_accepts(it, &site.issuer)));
     assert_eq!(advised_command(&replicas[0]), None);
 
     let other = Authority::new("other root").intermediate("issuing");
     let rotated = other.leaf(&[HOST]).issue();
     site.renew(&rotated);
-    // This replica never sees the previous certificate.
-    replicas.push(start());
     for replica in &replicas {
         eventually("the rotation", || serves(replica, HOST, &rotated));
+        assert!(!node_accepts(replica, &site.issuer));
     }
-    let command = eventually("the advice", || {
-        assert!(!replicas.iter().any(|it| openssl_accepts(it, &site.issuer)));
-        advised_command(&replicas[0])
-    });
-    assert!(!stored(site.plane, site.namespace).contains("PRIVATE KEY"));
 
-    let arguments: Vec<_> = command.iter().map(String::as_str).collect();
-    site.plane.kubectl(&arguments);
+    // The operator tries a rollout, and then a new Secret.
+    eventually("the stored predecessor", || stored(site.plane, site.namespace).contains("PRIVATE KEY"));
+    for mut replica in std::mem::replace(&mut replicas, vec![start(), start()]) {
+        replica.end();
+    }
+    site.plane.delete(site.namespace, "secret", "tls");
+    let rotated = other.leaf(&[HOST]).issue();
+    site.renew(&rotated);
     for replica in &replicas {
-        eventually("the undo", || openssl_accepts(replica, &site.issuer));
+        eventually("the second rotation", || serves(replica, HOST, &rotated));
+    }
+
+    let output = Command::new(env!("CARGO_BIN_EXE_portcullis"))
+        .args(eventually("the advice", || advised_command(&replicas[0])))
+        .env("KUBECONFIG", site.plane.kubeconfig())
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    for replica in &replicas {
+        eventually("the undo", || node_accepts(replica, &site.issuer));
         until_fallbacks(replica, 1, true);
     }
 
-    // A rollout, during which the issuer renews from the rejected root again.
+    // Another rollout, during which the issuer renews from the rejected root again.
     let later = start();
-    assert!(openssl_accepts(&later, &site.issuer));
+    assert!(node_accepts(&later, &site.issuer));
     for mut replica in replicas {
         replica.end();
     }

@@ -6,7 +6,7 @@ mod files;
 mod hostile;
 mod identities;
 mod routes;
-pub mod setup;
+pub pub mod setup;
 
 use std::fs;
 use std::net::SocketAddr;

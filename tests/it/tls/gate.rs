@@ -4,11 +4,14 @@
 
 mod advice;
 mod backends;
+mod bad_night;
 mod chains;
 mod consent;
 mod damage;
+mod good_certificates;
 mod histories;
 mod issuers;
+mod lost_successes;
 mod moves;
 mod new_replicas;
 mod repairs;
@@ -289,9 +292,10 @@ fn new_private_ca_is_served_with_a_warning_until_accepted() {
         until_served(gateway, &other, &new);
         eventually(when, || warnings(gateway) == SOURCES.len());
     });
-    assert!(!has_keys(&gateway));
+    assert!(has_keys(&gateway), "an undo needs the previous keys");
     gateway.apply("accept-certificates: [\"00:AB\"]");
     eventually("the warnings end", || warnings(&gateway) == 0);
+    eventually("the keys are deleted", || !has_keys(&gateway));
 }
 
 #[test]

@@ -11,6 +11,7 @@ use serde::{Serialize, Serializer};
 use super::certificates::{CertificateInUse, CertificateJson, served_to_hosts};
 use super::query::{ApiRejection, Query, SearchTerm};
 use crate::monitor::checks::certificates::TlsState;
+use crate::monitor::inventory::Inventory;
 use crate::rfc3339::Rfc3339Time;
 use crate::view::View;
 use crate::{AdminState, to_json};
@@ -137,8 +138,9 @@ pub fn expiry(state: &AdminState, query: &Query, now: Timestamp) -> Result<Strin
     let state_of = |served: &CertificateInUse| {
         TlsState::of(&served.certificate, &HostPattern::Any, &snapshot, now)
     };
-    let mut all = served_to_hosts(&state.monitor.observe(now).survey);
-    all.retain(|served| matches(served, &search));
+    let survey = state.monitor.observe(now).survey;
+    let mut all = served_to_hosts(&survey);
+    all.retain(|served| matches(served, &search, &survey.configuration.inventory));
     all.sort_by_cached_key(|served| {
         // Certificates that are already invalid come first. Then come the fallbacks, which differ
         // from their Secret (a previous certificate, or a completed chain), so the Secret alone
@@ -181,11 +183,14 @@ pub fn expiry(state: &AdminState, query: &Query, now: Timestamp) -> Result<Strin
     }))
 }
 
-fn matches(served: &CertificateInUse, search: &SearchTerm) -> bool {
+fn matches(served: &CertificateInUse, search: &SearchTerm, inventory: &Inventory) -> bool {
     let ServedCertificate { secret, pair, .. } = &*served.certificate;
     let mut names = pair.names.iter().chain(&served.hosts);
     names.any(|name| search.finds_host(name))
         || pair.addresses.iter().any(|address| search.finds(address))
         || secret.as_ref().is_some_and(|secret| search.finds(secret))
-        || search.finds(&pair.serial)
+        || secret.as_ref().is_some_and(|secret| search.finds(inventory.source_of(secret)))
+        || search.finds_digits(&pair.serial)
+        || search.finds_digits(pair.fingerprint)
+        || ValiditySummary::of_certificate(pair.leaf()).is_some_and(|leaf| search.finds(leaf.issuer))
 }

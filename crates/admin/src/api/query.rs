@@ -88,6 +88,11 @@ impl SearchTerm {
         self.0.is_empty() || text.to_string().to_lowercase().contains(&self.0)
     }
 
+    /// Also finds hexadecimal digits that were copied with colons, as browsers and OpenSSL show them.
+    pub fn finds_digits(&self, digits: impl ToString) -> bool {
+        digits.to_string().contains(&self.0.replace(':', ""))
+    }
+
     /// Also finds a wildcard by a name that it covers.
     pub fn finds_host(&self, host: &HostPattern) -> bool {
         self.finds(host) || matches!(host, HostPattern::Wildcard(_)) && host.matches(&self.0)

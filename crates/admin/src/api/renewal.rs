@@ -89,8 +89,8 @@ pub fn renewal(state: &AdminState, query: &Query, now: Timestamp) -> Result<Stri
 
     let view = state.view();
     let about_host = |found: &&Diagnostic| concerns(found, &host, &bindings);
-    let mut findings = view.diagnostics.iter().filter(about_host);
-    let acceptable = findings.clone().find_map(|found| found.repair.acceptable());
+    let findings = Vec::from_iter(view.diagnostics.iter().filter(about_host));
+    let acceptable = findings.iter().find_map(|found| found.repair.acceptable());
     let accept = acceptable.or_else(|| bindings.iter().find_map(|it| rejected_serial(configuration, it)));
 
     Ok(to_json(&RenewalState {
@@ -98,7 +98,7 @@ pub fn renewal(state: &AdminState, query: &Query, now: Timestamp) -> Result<Stri
         is_undone: bindings.iter().any(|it| it.rejection.is_some() && it.hold.is_some()),
         undo,
         accept: accept.map(|(secret, serial)| request(configuration, secret, vec![serial.into()], Some(serial))),
-        hold: findings.find(|found| found.effect == Effect::KeptPrevious).map(Diagnostic::message),
+        hold: findings.into_iter().find(|found| found.effect == Effect::KeptPrevious).map(Diagnostic::message),
     }))
 }
 

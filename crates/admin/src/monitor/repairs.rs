@@ -517,14 +517,20 @@ impl<'a> Repairs<'a> {
 
     /// Returns the `portcullis` command line that queries this gateway's admin port.
     fn command(self, words: &str) -> String {
+        if !self.is_cluster() {
+            return self.local_command(words);
+        }
+        let port = self.settings().admin_port;
+        format!("kubectl -n NAMESPACE port-forward POD 10254:{port} &\nportcullis {words}")
+    }
+
+    /// Like [`Self::command`], for the machine on which the gateway runs.
+    fn local_command(self, words: &str) -> String {
         let admin = reachable(
             self.settings().admin_bind_address,
             self.settings().admin_port,
         );
-        if self.is_cluster() {
-            let port = admin.port();
-            format!("kubectl -n NAMESPACE port-forward POD 10254:{port} &\nportcullis {words}")
-        } else if admin == SocketAddr::from((Ipv4Addr::LOCALHOST, DEFAULT_ADMIN_PORT)) {
+        if admin == SocketAddr::from((Ipv4Addr::LOCALHOST, DEFAULT_ADMIN_PORT)) {
             format!("portcullis {words}")
         } else {
             format!("portcullis {words} --admin {}", quote(&admin.to_string()))

@@ -45,7 +45,7 @@ impl Serialize for Diagnostic {
         let repair = (self.repair != Repair::Correct).then(|| RepairJson {
             action: self.repair.name(),
             object: self.repair.object(),
-            or_accept_serial: self.repair.acceptable_serial(),
+            or_accept_serial: self.repair.acceptable().map(|(_, serial)| serial),
         });
 
         DiagnosticJson {

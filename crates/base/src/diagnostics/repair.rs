@@ -122,14 +122,22 @@ impl Repair {
         })
     }
 
-    /// Returns the serial number that the operator may accept instead.
-    pub(super) fn acceptable_serial(&self) -> Option<&str> {
+    /// Returns the source of the certificate that has to be replaced.
+    pub fn replaced_secret(&self) -> Option<&ObjectName> {
+        match self {
+            Self::ReplaceCertificate(replacement) => Some(&replacement.secret),
+            _ => None,
+        }
+    }
+
+    /// Returns the source and serial number of a certificate that the operator may accept instead.
+    pub fn acceptable(&self) -> Option<(&ObjectName, &str)> {
         let Self::ReplaceCertificate(replacement) = self else {
             return None;
         };
         match replacement.alternative.as_ref()? {
             ReplacementAlternative::AcceptFlaw { serial, .. }
-            | ReplacementAlternative::AcceptLostName { serial } => Some(serial),
+            | ReplacementAlternative::AcceptLostName { serial } => Some((&replacement.secret, serial)),
             ReplacementAlternative::Wait | ReplacementAlternative::RemoveHost => None,
         }
     }

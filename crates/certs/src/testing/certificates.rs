@@ -379,9 +379,17 @@ impl Leaf<'_> {
 
     pub fn issue(self) -> PemPair {
         let key = generate(self.algorithm);
+        self.issue_for(&key)
+    }
+
+    pub fn issue_for_key_of(self, earlier: &PemPair) -> PemPair {
+        self.issue_for(&rcgen::KeyPair::from_pem(&earlier.key_pem).expect("a key"))
+    }
+
+    fn issue_for(self, key: &rcgen::KeyPair) -> PemPair {
         let leaf = self
             .params
-            .signed_by(&key, &self.authority.issuer)
+            .signed_by(key, &self.authority.issuer)
             .expect("a leaf");
         PemPair {
             leaf_pem: leaf.pem(),

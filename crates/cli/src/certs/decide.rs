@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use clap::Args;
-use portcullis_admin::{RenewalRequest, RenewalState};
+use portcullis_admin::RenewalState;
 use portcullis_base::text::printable;
 use portcullis_store::decisions::Decision;
 
@@ -70,7 +70,7 @@ impl Command {
             }
         };
 
-        let list = self.list(Decision::Reject, request)?;
+        let list = SerialList::open(Decision::Reject, request, &self.args.target)?;
         let earlier = list.add(&request.serials)?;
         let serves_rejected = |state: &RenewalState| state.served.iter().any(|it| request.serials.contains(&it.serial));
 
@@ -93,15 +93,11 @@ impl Command {
             };
         };
 
-        self.list(Decision::Accept, request)?.add(&request.serials)?;
+        SerialList::open(Decision::Accept, request, &self.args.target)?.add(&request.serials)?;
         self.wait(|state| {
             let is_open = state.accept.as_ref().is_some_and(|it| it.serials == request.serials);
             !is_open && state.served.iter().any(|it| request.serials.contains(&it.serial))
         })
-    }
-
-    fn list<'a>(&'a self, decision: Decision, request: &'a RenewalRequest) -> anyhow::Result<SerialList<'a>> {
-        SerialList::open(decision, request, &self.args.target.admin, self.cluster.as_ref())
     }
 
     fn wait(&self, is_done: impl Fn(&RenewalState) -> bool) -> anyhow::Result<Vec<RenewalState>> {

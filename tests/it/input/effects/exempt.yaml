@@ -13,7 +13,7 @@ No effect is stated, because it depends on the client or the backend:
 Observed in traffic or in the process, and not found in the configuration (it/verdicts.rs, it/overload.rs):
   [BackendProtocol, BackendTlsFailed, BackendTimeout, BodyTooLarge, EndpointUnhealthy, NameNotResolved, RequestsAbandoned,
    ResponsesSlow, ServerErrors, ProviderUnavailable, CertificateRejected, HandshakesFail, BackendLimit, CompressionSkipped,
-   MemoryLimit, MirrorSkipped, RequestBufferFull, UntrustedProxy, ClockWrong, GenerationCrashed]
+   MemoryLimit, MirrorSkipped, RequestBufferFull, UntrustedProxy, ClockWrong, GenerationCrashed, SuccessesLost]
 
 Found by the monitor, which follows a client (it/properties/truth.rs):
   [BrokenRedirect, RouteNotReached]
@@ -50,7 +50,7 @@ Needs a client of the workload CA (it/inner_ca.rs, cluster/ca):
 Needs an issuer that has worked (it/acme/names.rs): [IssuerUnavailable]
 Needs a CRL within two seconds, which a shared gateway can miss (it/gate.rs): [CandidateRevoked]
 Needs chains that OpenSSL judges (it/gate/verification.rs): [InvalidChain, PublicTrustLost, RootExpiring]
-Needs the serial number of a renewal (it/gate/undo.rs): [RenewalRejected]
+Needs the serial number of a renewal (it/gate/undo.rs): [RenewalRejected, RejectionUnmatched]
 Needs hundreds of paths (crates/compile/src/tests/shadowed_guards.rs): [GuardsNotChecked]
 Accompanies each row with the effect `refused`: [FolderRefused]
 Needs a crash (it/crashes.rs): [RefusedAfterCrash]

@@ -40,6 +40,23 @@ fn supports_revocation_lists_without_extensions() {
 }
 
 #[test]
+fn a_list_among_the_certificates_revokes_only_what_it_names() {
+    let (root, backend) = (Authority::new("root"), Backend::echo());
+    let issuing = root.intermediate("issuing");
+    let (partner, revoked) = (client(&issuing, "partner"), client(&root, "revoked"));
+    let (certificates, list) = (root.pem() + &issuing.pem(), root.revocation_list(&[SERIAL]));
+
+    // As in nginx, `ca.crl` makes each CA need a list.
+    let in_bundle = ca("ca", &(list.clone() + &certificates), None);
+    for (secret, expected) in [(in_bundle, 200), (ca("ca", &certificates, Some(&list)), 400)] {
+        let plan = Edge::before(&backend).manifest(secret);
+        let edge = plan.host(A, &[("secret", "ca"), ("verify-depth", "2")]).start();
+        assert_eq!(edge.connect_as(A, &partner).get(A, "/").status, expected);
+        assert_eq!(edge.connect_as(A, &revoked).get(A, "/").status, 400);
+    }
+}
+
+#[test]
 fn supports_name_constraints_for_email_addresses() {
     let (root, backend) = (Authority::new("root"), Backend::echo());
     // This is the DER encoding of `permitted;email:corp.example`.

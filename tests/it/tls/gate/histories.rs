@@ -14,4 +14,5 @@ mod program;
 #[path = "../../../support/histories/property.rs"]
 mod property;
 
+pub use self::edits::seeds;
 use super::damage;

@@ -17,7 +17,7 @@ const HOST: &str = "ingress.example";
 const REJECT: &str = "portcullis.dev/reject-certificate";
 
 /// Gives each source a certificate from `ca`, and waits until the gateway has read them.
-fn renew(gateway: &Gateway, ca: &Authority, serial: u64) -> [PemPair; 5] {
+pub fn renew(gateway: &Gateway, ca: &Authority, serial: u64) -> [PemPair; 5] {
     let pairs = SOURCES.map(|source| ca.leaf(&[&source.host()]).serial(serial).issue());
     for (source, pair) in SOURCES.iter().zip(&pairs) {
         gateway.until_applied(|| source.write(&gateway.folder, pair));
@@ -77,10 +77,6 @@ fn the_setting_brings_back_each_predecessor_and_holds_it() {
     let (old, new) = (Pki::new(), Pki::new());
     let (gateway, first) = rotated(&old, &new);
     gateway.restart();
-    assert!(
-        !has_keys(&gateway),
-        "no key is written before the rejection"
-    );
 
     gateway.apply("reject-certificates: [0b]");
     let gateway = through_interruptions(gateway, |gateway, when| {
@@ -113,7 +109,8 @@ fn renewals_from_the_rejected_root_stay_held_and_others_end_the_hold() {
         });
 
         until_served(&gateway, &next.root, &renew(&gateway, &next.second, 0xd));
-        eventually("the keys are deleted", || !has_keys(&gateway));
+        let is_new_root = std::ptr::eq(next, &third);
+        eventually("only a warning keeps the keys", || has_keys(&gateway) == is_new_root);
 
         // The rejected root is forgotten with the hold, although the setting stands.
         until_served(&gateway, &new.root, &renew(&gateway, &new.first, 0xe));
@@ -170,7 +167,7 @@ fn a_rejection_is_the_consent_to_leave_a_public_ca() {
 }
 
 #[test]
-fn an_erased_predecessor_never_returns() {
+fn a_forgotten_predecessor_never_returns() {
     let (old, new) = (Pki::new(), Pki::new());
     let first = old.first.leaf(&[HOST]).issue();
     let second = new.first.leaf(&[HOST]).serial(0xb).issue();
@@ -179,8 +176,13 @@ fn an_erased_predecessor_never_returns() {
         gateway.until_applied(|| fs::remove_file(&file).unwrap());
     };
 
-    for cause in ["deleted before", "deleted after", "accepted", "stopped"] {
-        let mut gateway = start(&first, "");
+    for (cause, settings) in [
+        ("deleted before", "secret-grace-period: 0s"),
+        ("deleted after", "secret-grace-period: 0s"),
+        ("accepted", ""),
+        ("stopped", "keep-objects: false"),
+    ] {
+        let mut gateway = start(&first, settings);
         if cause == "deleted before" {
             delete(&gateway);
         }
@@ -192,11 +194,33 @@ fn an_erased_predecessor_never_returns() {
             "stopped" => gateway = gateway.stop_and_start(),
             _ => {}
         }
+        eventually(cause, || !has_keys(&gateway));
 
         write(&gateway, &second, &format!("{REJECT}: b"));
         until_reported_as_gone(&gateway);
         until_serves(&gateway, &new, &second, cause);
     }
+}
+
+#[test]
+fn a_rejection_takes_the_digits_that_certs_shows_and_is_reported_if_it_matches_nothing() {
+    let (old, new) = (Pki::new(), Pki::new());
+    let first = old.first.leaf(&[HOST]).issue();
+    let second = new.first.leaf(&[HOST]).serial(0x1234_5678_9abc_def0).issue();
+    let gateway = start(&first, "");
+    let is_reported = || gateway.reasons().contains(&"RejectionUnmatched".into());
+
+    write(&gateway, &second, &format!("{REJECT}: '1234'"));
+    eventually("the annotation is reported", is_reported);
+    write(&gateway, &second, "");
+    eventually("the report ends", || !is_reported());
+    gateway.apply("reject-certificates: [ff]");
+    eventually("the setting is reported", is_reported);
+    until_serves(&gateway, &new, &second, "no undo");
+
+    gateway.apply("reject-certificates: [123456789abc]");
+    until_serves(&gateway, &old, &first, "the undo");
+    eventually("the report ends", || !is_reported());
 }
 
 #[test]
@@ -301,10 +325,8 @@ fn the_advice_undoes_all_bad_renewals_at_once() {
         renew(&gateway, &next.second, 0xc);
         let setting = "reject-certificates: \"0b,0c\"";
         until_advised(&gateway, &old, Source::File, setting);
-        if std::ptr::eq(next, &new) {
-            let annotation = format!("{REJECT}: \"0b,0c\"");
-            until_advised(&gateway, &old, Source::Ingress, &annotation);
-        }
+        let annotation = format!("{REJECT}: \"0b,0c\"");
+        until_advised(&gateway, &old, Source::Ingress, &annotation);
 
         gateway.apply(setting);
         until_served(&gateway, &old.root, &first);

@@ -435,7 +435,9 @@ impl HostChecks<'_> {
         if self.now <= until {
             problem.message += &format!(" The previous certificate expires on {}.", date(until));
         }
-        problem.repair = self.repairs.during_hold(problem.repair);
+        if found.repair.acceptable().is_some() {
+            problem.repair = self.repairs.or_accepted(problem.repair, host);
+        }
         Some(problem)
     }
 
@@ -534,9 +536,8 @@ impl HostChecks<'_> {
             problem.repair = self.repairs.or_issued(problem.repair, host);
         }
 
-        // The previous certificate may not survive a restart, which the advice must mention.
-        if found.effect == Effect::KeptPrevious {
-            problem.repair = self.repairs.during_hold(problem.repair);
+        if found.repair.acceptable().is_some() {
+            problem.repair = self.repairs.or_accepted(problem.repair, host);
         }
         Some(problem)
     }

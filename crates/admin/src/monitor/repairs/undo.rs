@@ -4,6 +4,7 @@ use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::CertificateWriter;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
+use portcullis_base::pod::PodIdentity;
 use portcullis_certs::map::ServedCertificate;
 use portcullis_compile::tls::certificates::predecessors::Predecessor;
 use portcullis_store::decisions::Decision;
@@ -115,6 +116,10 @@ impl<'a> Repairs<'a> {
 
     fn decision_command(self, verb: &str, host: &HostPattern) -> String {
         let words = format!("certs {verb} {}", quote(&host.to_string()));
-        if self.is_cluster() { format!("portcullis {words} --cluster") } else { self.command(&words) }
+        if self.is_cluster() && PodIdentity::from_environment().pod().is_some() {
+            format!("portcullis {words} --cluster")
+        } else {
+            self.local_command(&words)
+        }
     }
 }

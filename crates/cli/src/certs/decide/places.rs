@@ -13,7 +13,7 @@ use portcullis_kube::Collection;
 use portcullis_store::decisions::{Decision, Decisions, FILE};
 use serde_json::{Value, json};
 
-use crate::admin::AdminArgs;
+use crate::report::TargetArgs;
 use crate::cluster::ClusterClient;
 use crate::restart::local_supervisor;
 
@@ -26,29 +26,30 @@ pub struct SerialList<'a> {
 enum Place<'a> {
     StateDir(&'a Path),
     /// The path of a Secret or a ConfigMap on the API server.
-    Annotation(&'a ClusterClient, String),
-    Setting(&'a ClusterClient, String),
+    Annotation(ClusterClient, String),
+    Setting(ClusterClient, String),
 }
 
 impl<'a> SerialList<'a> {
     pub fn open(
         decision: Decision,
         request: &'a RenewalRequest,
-        admin: &AdminArgs,
-        cluster: Option<&'a ClusterClient>,
+        target: &TargetArgs,
     ) -> anyhow::Result<Self> {
         let (namespace, name) = &request.source;
         let path = |plural, namespace: &str, name: &str| Collection::new(&["v1"], plural).in_namespace(namespace).path_of(name);
-        let place = match (&request.place, cluster) {
-            (Some(RequestPlace::StateDir(folder)), None) => {
-                local_supervisor(&admin.get("/api/v1/status")?).ok()
+
+        // If the admin port was addressed directly, this uses the current context, as kubectl does.
+        let connect = || ClusterClient::connect(&target.cluster);
+        let place = match &request.place {
+            Some(RequestPlace::StateDir(folder)) if !target.cluster.is_used() => {
+                local_supervisor(&target.admin.get("/api/v1/status")?).ok()
                     .context("the gateway runs on another machine or in a container: run the command there")?;
                 Place::StateDir(folder)
             }
-            (Some(RequestPlace::Secret), Some(cluster)) => Place::Annotation(cluster, path("secrets", namespace, name)),
-            (Some(RequestPlace::ConfigMap(namespace, name)), Some(cluster)) => Place::Setting(cluster, path("configmaps", namespace, name)),
-            (Some(RequestPlace::Secret | RequestPlace::ConfigMap(..)), None) => bail!("the gateway runs in a cluster: add --cluster"),
-            (Some(RequestPlace::StateDir(_)), Some(_)) | (None, _) => bail!(
+            Some(RequestPlace::Secret) => Place::Annotation(connect()?, path("secrets", namespace, name)),
+            Some(RequestPlace::ConfigMap(namespace, name)) => Place::Setting(connect()?, path("configmaps", namespace, name)),
+            Some(RequestPlace::StateDir(_)) | None => bail!(
                 "the gateway has no ConfigMap or state directory that the command can write: set {}: \"{}\"",
                 decision.setting(),
                 request.serials.join(",")

@@ -104,19 +104,17 @@ fn a_name_that_a_private_renewal_has_lost_is_not_ordered() {
 #[test]
 fn nothing_is_ordered_while_the_secret_that_may_cover_a_host_is_missing() {
     let wildcard = Ingress::new("all", "*.corp.example").path("Prefix", "/", "web");
+    let (ingress, none) = (wildcard.tls("corp").yaml(), "# no Ingress\n");
     for (setting, manifest) in [
-        (
-            "default-ssl-certificate: default/corp",
-            "# no Ingress\n".to_owned(),
-        ),
-        ("", wildcard.tls("corp").yaml()),
+        ("default-ssl-certificate: default/corp", none),
+        ("default-ssl-certificate: default/corp\nacme-spare: true", none),
+        ("", &ingress),
+        ("acme-spare: true", &ingress),
     ] {
         let (ca, company) = (ScriptedCa::start(), Authority::new("company"));
         let gateway = PublicCa::new()
             .scripted(&ca)
-            .setting(&format!(
-                "acme-spare: true\nsecret-grace-period: 0\n{setting}"
-            ))
+            .setting(&format!("secret-grace-period: 0\n{setting}"))
             .manifest(manifest)
             .ingress(&without_tls("a.corp").tls("null"))
             .ingress(&without_tls("b.corp").tls("null"))
