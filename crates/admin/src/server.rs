@@ -55,7 +55,7 @@ type AdminResponse = Response<AdminBody>;
 /// Renders one API resource. The last argument is the current time.
 type Render = fn(&AdminState, &Query, Timestamp) -> Result<String, ApiRejection>;
 
-pub(super) const API: [(&str, Render); 16] = [
+pub(super) const API: [(&str, Render); 17] = [
     ("/api/v1/overview", |state, _, now| {
         Ok(overview::overview(state, now))
     }),

@@ -313,8 +313,10 @@ impl Flaw {
         }
 
         // A self-signed certificate is a placeholder, and no better than an untrusted one.
-        matches!(self, Self::NotForServers | Self::Precertificate | Self::MerkleTree)
-            || serving.lineage.origin != IssuerKind::SelfSigned
+        matches!(
+            self,
+            Self::NotForServers | Self::Precertificate | Self::MerkleTree
+        ) || serving.lineage.origin != IssuerKind::SelfSigned
     }
 
     /// Finds a reason why clients that accept `before` may reject `after`.
@@ -383,7 +385,9 @@ impl Flaw {
             Self::Precertificate => {
                 "is a precertificate from a transparency log, which no client accepts"
             }
-            Self::MerkleTree => "is a Merkle Tree Certificate, which clients only accept if they ask for one",
+            Self::MerkleTree => {
+                "is a Merkle Tree Certificate, which clients only accept if they ask for one"
+            }
             Self::Staging => "is from a staging CA, which no client trusts",
             Self::Temporary => "is a temporary one of cert-manager",
             Self::IntermediateMissing => "lacks the intermediate certificate that issued it",

@@ -263,7 +263,10 @@ impl KeyPair {
 
     /// Returns its DNS names and its IP addresses.
     pub fn listed_hosts(&self) -> impl Iterator<Item = HostPattern> {
-        let addresses = self.addresses.iter().map(|it| HostPattern::Exact((*it).into()));
+        let addresses = self
+            .addresses
+            .iter()
+            .map(|it| HostPattern::Exact((*it).into()));
         self.names.iter().cloned().chain(addresses)
     }
 

@@ -91,7 +91,9 @@ fn translate_plugin_call(arguments: Vec<OsString>) -> Vec<OsString> {
             // Any other command gets its arguments unchanged.
             (_, []) => return arguments,
             // These subcommands of `certs` are part of the command, so the flags go after them.
-            ("undo" | "accept" | "wait" | "renew" | "export", [certs]) if certs == "certs" => command.push(word),
+            ("undo" | "accept" | "wait" | "renew" | "export", [certs]) if certs == "certs" => {
+                command.push(word)
+            }
             _ => rest.push(word),
         }
     }

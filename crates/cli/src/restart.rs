@@ -65,9 +65,11 @@ impl RestartArgs {
 
         // SIGHUP makes the supervisor start a new generation, which is a gateway process with a
         // higher number that takes over from the current one.
-        kill_process(local_supervisor(&before)?, Signal::HUP).map_err(|error| RestartError::Signal {
-            pid: number(&before, "supervisor"),
-            source: error.into(),
+        kill_process(local_supervisor(&before)?, Signal::HUP).map_err(|error| {
+            RestartError::Signal {
+                pid: number(&before, "supervisor"),
+                source: error.into(),
+            }
         })?;
 
         let started = Instant::now();
@@ -175,7 +177,10 @@ mod tests {
 
     #[test]
     fn invalid_process_ids_are_rejected() {
-        assert!(matches!(supervisor_of(0, 1), Err(RestartError::NoSupervisor)));
+        assert!(matches!(
+            supervisor_of(0, 1),
+            Err(RestartError::NoSupervisor)
+        ));
         assert!(matches!(
             supervisor_of(u64::MAX, 1),
             Err(RestartError::NoSupervisor)

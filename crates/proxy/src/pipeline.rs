@@ -163,13 +163,14 @@ async fn admit<'a, 'c: 'a>(
 
     let outcome = match decide(&mut request, context).await {
         Ok((matched, admitted)) => match prepare::select(&request, matched, context) {
-            Ok(selected) if selected.has_folder() => {
-                Box::pin(prepare::prepare_for_folder(
-                    request, selected, admitted, context,
-                ))
-                .await
+            Ok(mut selected) => {
+                let read = if selected.has_folder() {
+                    Box::pin(selected.read_folder(&mut request, context)).await
+                } else {
+                    Ok(())
+                };
+                read.and_then(|()| prepare::prepare(request, selected, admitted, context))
             }
-            Ok(selected) => prepare::prepare(request, selected, admitted, context),
             Err(refusal) => Err(refusal),
         },
         Err(refusal) => {

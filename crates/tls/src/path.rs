@@ -126,7 +126,14 @@ impl Trust {
     /// Makes the lists revoke what they name, without requiring one from any issuer.
     #[must_use]
     pub fn with_optional_lists(self) -> Self {
-        Self { needs_lists: false, ..self }
+        Self {
+            needs_lists: false,
+            ..self
+        }
+    }
+
+    pub fn has_optional_lists(&self) -> bool {
+        !self.needs_lists && !self.lists.is_empty()
     }
 
     /// Returns a copy with additional lists. Each issuer then needs a list, even if there are none

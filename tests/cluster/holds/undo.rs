@@ -18,7 +18,11 @@ fn node_accepts(replica: &Gateway, root: &Authority) -> bool {
     fs::write(&file, root.pem()).unwrap();
 
     let port = replica.https_address().port().to_string();
-    let output = Command::new("node").args(["-e", SCRIPT, &port, HOST]).arg(file.path()).output().unwrap();
+    let output = Command::new("node")
+        .args(["-e", SCRIPT, &port, HOST])
+        .arg(file.path())
+        .output()
+        .unwrap();
     assert!(matches!(output.status.code(), Some(0 | 3)), "{output:?}");
     output.status.success()
 }
@@ -31,7 +35,9 @@ fn advised_command(replica: &Gateway) -> Option<Vec<String>> {
         .output()
         .unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
-    let line = text.lines().find(|line| line.trim().starts_with("portcullis certs undo "))?;
+    let line = text
+        .lines()
+        .find(|line| line.trim().starts_with("portcullis certs undo "))?;
     Some(line.split_whitespace().skip(1).map(str::to_owned).collect())
 }
 
@@ -54,7 +60,9 @@ fn the_printed_command_undoes_a_rotation_on_all_replicas() {
     }
 
     // The operator tries a rollout, and then a new Secret.
-    eventually("the stored predecessor", || stored(site.plane, site.namespace).contains("PRIVATE KEY"));
+    eventually("the stored predecessor", || {
+        stored(site.plane, site.namespace).contains("PRIVATE KEY")
+    });
     for mut replica in std::mem::replace(&mut replicas, vec![start(), start()]) {
         replica.end();
     }

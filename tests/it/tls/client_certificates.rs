@@ -6,7 +6,7 @@ mod files;
 mod hostile;
 mod identities;
 mod routes;
-pub pub mod setup;
+pub mod setup;
 
 use std::fs;
 use std::net::SocketAddr;

@@ -185,6 +185,14 @@ fn order(served: &CertificateInUse) -> (&Option<ObjectName>, KeyPairAlgorithm, &
     (secret, pair.algorithm, &pair.digest)
 }
 
+pub(super) fn fingerprint_of(pair: &KeyPair) -> String {
+    pair.fingerprint
+        .as_bytes()
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect()
+}
+
 /// A certificate's OCSP stapling state.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub struct OcspJson {
@@ -370,12 +378,7 @@ impl<'a> CertificateJson<'a> {
                 .unwrap_or_default(),
             held: *held,
             fallback: view.fallback_of(certificate),
-            fingerprint: pair
-                .fingerprint
-                .as_bytes()
-                .iter()
-                .map(|byte| format!("{byte:02x}"))
-                .collect(),
+            fingerprint: fingerprint_of(pair),
             hosts,
             default: *default,
             ocsp: OcspJson::of(certificate, snapshot),

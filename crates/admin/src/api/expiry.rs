@@ -8,7 +8,7 @@ use portcullis_certs::map::ServedCertificate;
 use portcullis_snapshot::Snapshot;
 use serde::{Serialize, Serializer};
 
-use super::certificates::{CertificateInUse, CertificateJson, served_to_hosts};
+use super::certificates::{CertificateInUse, CertificateJson, fingerprint_of, served_to_hosts};
 use super::query::{ApiRejection, Query, SearchTerm};
 use crate::monitor::checks::certificates::TlsState;
 use crate::monitor::inventory::Inventory;
@@ -138,9 +138,9 @@ pub fn expiry(state: &AdminState, query: &Query, now: Timestamp) -> Result<Strin
     let state_of = |served: &CertificateInUse| {
         TlsState::of(&served.certificate, &HostPattern::Any, &snapshot, now)
     };
-    let survey = state.monitor.observe(now).survey;
-    let mut all = served_to_hosts(&survey);
-    all.retain(|served| matches(served, &search, &survey.configuration.inventory));
+    let mut all = served_to_hosts(&state.monitor.observe(now).survey);
+    let configuration = state.monitor.configuration();
+    all.retain(|served| matches(served, &search, &configuration.inventory));
     all.sort_by_cached_key(|served| {
         // Certificates that are already invalid come first. Then come the fallbacks, which differ
         // from their Secret (a previous certificate, or a completed chain), so the Secret alone
@@ -189,8 +189,11 @@ fn matches(served: &CertificateInUse, search: &SearchTerm, inventory: &Inventory
     names.any(|name| search.finds_host(name))
         || pair.addresses.iter().any(|address| search.finds(address))
         || secret.as_ref().is_some_and(|secret| search.finds(secret))
-        || secret.as_ref().is_some_and(|secret| search.finds(inventory.source_of(secret)))
+        || secret
+            .as_ref()
+            .is_some_and(|secret| search.finds(inventory.source_of(secret)))
         || search.finds_digits(&pair.serial)
-        || search.finds_digits(pair.fingerprint)
-        || ValiditySummary::of_certificate(pair.leaf()).is_some_and(|leaf| search.finds(leaf.issuer))
+        || search.finds_digits(&fingerprint_of(pair))
+        || ValiditySummary::of_certificate(pair.leaf())
+            .is_some_and(|leaf| search.finds(leaf.issuer))
 }

@@ -34,7 +34,11 @@ pub(super) fn host_name(text: &str) -> Result<HostPattern, ApiRejection> {
     match (text.parse::<IpAddr>(), HostPattern::parse(text)) {
         (Ok(address), _) => Ok(HostPattern::Exact(address.into())),
         (_, Ok(name)) if name != HostPattern::Any => Ok(name),
-        _ => Err(ApiRejection::invalid("name", text, "a host such as shop.example.com")),
+        _ => Err(ApiRejection::invalid(
+            "name",
+            text,
+            "a host such as shop.example.com",
+        )),
     }
 }
 

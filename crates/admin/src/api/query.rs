@@ -89,8 +89,8 @@ impl SearchTerm {
     }
 
     /// Also finds hexadecimal digits that were copied with colons, as browsers and OpenSSL show them.
-    pub fn finds_digits(&self, digits: impl ToString) -> bool {
-        digits.to_string().contains(&self.0.replace(':', ""))
+    pub fn finds_digits(&self, digits: &str) -> bool {
+        digits.contains(&self.0.replace(':', ""))
     }
 
     /// Also finds a wildcard by a name that it covers.

@@ -79,10 +79,20 @@ pub fn renewal(state: &AdminState, query: &Query, now: Timestamp) -> Result<Stri
     let undo = renewals.iter().rev().find_map(|served| {
         let secret = served.secret.as_ref()?;
         match Repairs(configuration).undo_plan(&host, served, Some(&observed.history), now) {
-            Some(plan) => Some(request(configuration, secret, plan.serials, Some(&plan.previous.pair.serial))),
+            Some(plan) => Some(request(
+                configuration,
+                secret,
+                plan.serials,
+                Some(&plan.previous.pair.serial),
+            )),
             None => {
                 configuration.flaw_of(served)?;
-                Some(request(configuration, secret, vec![served.pair.serial.to_string()], None))
+                Some(request(
+                    configuration,
+                    secret,
+                    vec![served.pair.serial.to_string()],
+                    None,
+                ))
             }
         }
     });
@@ -91,14 +101,28 @@ pub fn renewal(state: &AdminState, query: &Query, now: Timestamp) -> Result<Stri
     let about_host = |found: &&Diagnostic| concerns(found, &host, &bindings);
     let findings = Vec::from_iter(view.diagnostics.iter().filter(about_host));
     let acceptable = findings.iter().find_map(|found| found.repair.acceptable());
-    let accept = acceptable.or_else(|| bindings.iter().find_map(|it| rejected_serial(configuration, it)));
+    let accept = acceptable.or_else(|| {
+        bindings
+            .iter()
+            .find_map(|it| rejected_serial(configuration, it))
+    });
 
     Ok(to_json(&RenewalState {
-        served: bindings.iter().map(|it| served_version(configuration, &it.certificate)).collect(),
-        is_undone: bindings.iter().any(|it| it.rejection.is_some() && it.hold.is_some()),
+        served: bindings
+            .iter()
+            .map(|it| served_version(configuration, &it.certificate))
+            .collect(),
+        is_undone: bindings
+            .iter()
+            .any(|it| it.rejection.is_some() && it.hold.is_some()),
         undo,
-        accept: accept.map(|(secret, serial)| request(configuration, secret, vec![serial.into()], Some(serial))),
-        hold: findings.into_iter().find(|found| found.effect == Effect::KeptPrevious).map(Diagnostic::message),
+        accept: accept.map(|(secret, serial)| {
+            request(configuration, secret, vec![serial.into()], Some(serial))
+        }),
+        hold: findings
+            .into_iter()
+            .find(|found| found.effect == Effect::KeptPrevious)
+            .map(Diagnostic::message),
     }))
 }
 
@@ -107,45 +131,76 @@ fn concerns(found: &Diagnostic, host: &HostPattern, bindings: &[&CertificateBind
     let Some(secret) = found.repair.replaced_secret() else {
         return false;
     };
-    found.hosts.contains(host) || bindings.iter().any(|it| it.certificate.secret.as_ref() == Some(secret))
+    found.hosts.contains(host)
+        || bindings
+            .iter()
+            .any(|it| it.certificate.secret.as_ref() == Some(secret))
 }
 
 /// Returns the certificate that an earlier undo has rejected. Accepting it takes that back.
-fn rejected_serial<'a>(configuration: &Configuration, binding: &'a CertificateBinding) -> Option<(&'a ObjectName, &'a str)> {
+fn rejected_serial<'a>(
+    configuration: &Configuration,
+    binding: &'a CertificateBinding,
+) -> Option<(&'a ObjectName, &'a str)> {
     let certificate = &binding.certificate;
     let serial = match &binding.rejection {
         Some(rejection) => &rejection.serial,
-        None => Some(&certificate.pair.serial).filter(|_| is_rejected(configuration, certificate))?,
+        None => {
+            Some(&certificate.pair.serial).filter(|_| is_rejected(configuration, certificate))?
+        }
     };
     Some((certificate.secret.as_ref()?, serial))
 }
 
 fn is_rejected(configuration: &Configuration, certificate: &ServedCertificate) -> bool {
-    configuration.flaw_of(certificate).is_some_and(|found| found.reason == Reason::RenewalRejected)
+    configuration
+        .flaw_of(certificate)
+        .is_some_and(|found| found.reason == Reason::RenewalRejected)
 }
 
-fn served_version(configuration: &Configuration, certificate: &Arc<ServedCertificate>) -> ServedVersion {
+fn served_version(
+    configuration: &Configuration,
+    certificate: &Arc<ServedCertificate>,
+) -> ServedVersion {
     let pair = &certificate.pair;
     ServedVersion {
-        source: certificate.secret.iter().map(|it| configuration.inventory.source_of(it)).collect(),
+        source: certificate
+            .secret
+            .iter()
+            .map(|it| configuration.inventory.source_of(it))
+            .collect(),
         serial: pair.serial.to_string(),
-        issuer: ValiditySummary::of_certificate(pair.leaf()).map(|leaf| leaf.issuer).unwrap_or_default(),
+        issuer: ValiditySummary::of_certificate(pair.leaf())
+            .map(|leaf| leaf.issuer)
+            .unwrap_or_default(),
         valid_until: date(pair.accepted_until),
         is_rejected: is_rejected(configuration, certificate),
     }
 }
 
-fn request(configuration: &Configuration, source: &ObjectName, serials: Vec<String>, result: Option<&str>) -> RenewalRequest {
+fn request(
+    configuration: &Configuration,
+    source: &ObjectName,
+    serials: Vec<String>,
+    result: Option<&str>,
+) -> RenewalRequest {
     let settings = &configuration.snapshot.settings;
     let parts = |name: &ObjectName| (name.namespace.to_string(), name.name.to_string());
     let place = if !settings.source.capabilities().api_server {
         let folder = state_files::folder(settings.state_dir.as_deref()).ok();
-        folder.and_then(|it| std::path::absolute(it).ok()).map(RequestPlace::StateDir)
+        folder
+            .and_then(|it| std::path::absolute(it).ok())
+            .map(RequestPlace::StateDir)
     } else if Repairs(configuration).is_secret(source) {
         Some(RequestPlace::Secret)
     } else {
         let map = settings.configmap.as_ref().map(parts);
         map.map(|(namespace, name)| RequestPlace::ConfigMap(namespace, name))
     };
-    RenewalRequest { source: parts(source), serials, result: result.map(Into::into), place }
+    RenewalRequest {
+        source: parts(source),
+        serials,
+        result: result.map(Into::into),
+        place,
+    }
 }

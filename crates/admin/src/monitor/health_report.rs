@@ -17,8 +17,8 @@ use smallvec::SmallVec;
 
 use super::affected::Affected;
 use super::checks::certificates::TlsState;
-use super::checks::{HostChecks, NO_RESPONSE};
 use super::checks::lost_successes::RiskyChange;
+use super::checks::{HostChecks, NO_RESPONSE};
 use super::configuration::Configuration;
 use super::history::TrafficHistory;
 use super::hosts::{ServedHost, ServedRoute, intended_hosts};
@@ -350,7 +350,9 @@ fn evaluate_host(
     checks.blame_clock(&mut problems);
 
     let change = previous.and_then(|it| RiskyChange::last(it, &host, &presented, now));
-    let is_explained = |it: &ServingProblem| it.state == ServingState::Fails || it.reason == Reason::CertificateRejected;
+    let is_explained = |it: &ServingProblem| {
+        it.state == ServingState::Fails || it.reason == Reason::CertificateRejected
+    };
     if let (Some(change), Some(previous)) = (&change, previous)
         && !problems.iter().any(is_explained)
         && let Some(lost) = checks.check_lost_successes(&host, change, previous, history)
@@ -379,8 +381,9 @@ fn evaluate_host(
 
     // Later checks can skip a healthy host until its certificate expires, unless it depends on a
     // server that can fail at any time.
-    let is_steady =
-        problems.is_empty() && change.is_none() && !host.routes.iter().any(ServedRoute::needs_external_server);
+    let is_steady = problems.is_empty()
+        && change.is_none()
+        && !host.routes.iter().any(ServedRoute::needs_external_server);
     let steady_until = if is_steady {
         tls.valid_until
     } else {

@@ -6,9 +6,9 @@
 
 mod certificates;
 mod mode;
-pub mod undo;
 #[cfg(test)]
 mod tests;
+pub mod undo;
 
 use std::borrow::Cow;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

@@ -137,7 +137,9 @@ impl Repair {
         };
         match replacement.alternative.as_ref()? {
             ReplacementAlternative::AcceptFlaw { serial, .. }
-            | ReplacementAlternative::AcceptLostName { serial } => Some((&replacement.secret, serial)),
+            | ReplacementAlternative::AcceptLostName { serial } => {
+                Some((&replacement.secret, serial))
+            }
             ReplacementAlternative::Wait | ReplacementAlternative::RemoveHost => None,
         }
     }

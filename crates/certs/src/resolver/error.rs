@@ -61,7 +61,8 @@ impl Error {
         match &self.0 {
             ErrorCause::KeyPair(KeyPairError::KeyMismatch) => ErrorKind::KeyMismatch,
             ErrorCause::KeyPair(error) if error.part() == KeyPairPart::Key => ErrorKind::InvalidKey,
-            ErrorCause::KeyPair(_) | ErrorCause::Flaw(Flaw::InvalidChain | Flaw::Rejected) => {
+            ErrorCause::KeyPair(_)
+            | ErrorCause::Flaw(Flaw::InvalidChain | Flaw::MerkleTree | Flaw::Rejected) => {
                 ErrorKind::InvalidCertificate
             }
             ErrorCause::Cidr(_) => ErrorKind::InvalidSetting,

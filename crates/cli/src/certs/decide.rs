@@ -43,11 +43,18 @@ struct Command {
 
 impl DecideArgs {
     pub fn run(self, decision: Decision) -> anyhow::Result<ExitCode> {
-        let command = Command { cluster: self.target.connect()?, args: self };
+        let command = Command {
+            cluster: self.target.connect()?,
+            args: self,
+        };
         let host = printable(&command.args.host);
         let states = match decision {
-            Decision::Reject => command.undo().with_context(|| format!("the renewal of {host} is not undone"))?,
-            Decision::Accept => command.accept().with_context(|| format!("no renewal of {host} is accepted"))?,
+            Decision::Reject => command
+                .undo()
+                .with_context(|| format!("the renewal of {host} is not undone"))?,
+            Decision::Accept => command
+                .accept()
+                .with_context(|| format!("no renewal of {host} is accepted"))?,
         };
         command.print(&states)?;
         Ok(ExitCode::SUCCESS)
@@ -63,7 +70,8 @@ impl Command {
         }
 
         let requests = states.iter().filter_map(|state| state.undo.as_ref());
-        let Some(request) = requests.max_by_key(|it| (it.result.is_some(), it.serials.len())) else {
+        let Some(request) = requests.max_by_key(|it| (it.result.is_some(), it.serials.len()))
+        else {
             match states.iter().find_map(|state| state.hold.as_ref()) {
                 Some(hold) => bail!("the gateway holds it already: {}", printable(hold)),
                 None => bail!(LOST),
@@ -72,10 +80,17 @@ impl Command {
 
         let list = SerialList::open(Decision::Reject, request, &self.args.target)?;
         let earlier = list.add(&request.serials)?;
-        let serves_rejected = |state: &RenewalState| state.served.iter().any(|it| request.serials.contains(&it.serial));
+        let serves_rejected = |state: &RenewalState| {
+            state
+                .served
+                .iter()
+                .any(|it| request.serials.contains(&it.serial))
+        };
 
         // Without a predecessor, the gateway needs no time to check one.
-        let has_failed = |state: &RenewalState| request.result.is_none() && state.served.iter().any(|it| it.is_rejected);
+        let has_failed = |state: &RenewalState| {
+            request.result.is_none() && state.served.iter().any(|it| it.is_rejected)
+        };
         let states = self.wait(|state| !serves_rejected(state) || has_failed(state))?;
         if states.iter().any(serves_rejected) {
             list.write(earlier)?;
@@ -95,8 +110,15 @@ impl Command {
 
         SerialList::open(Decision::Accept, request, &self.args.target)?.add(&request.serials)?;
         self.wait(|state| {
-            let is_open = state.accept.as_ref().is_some_and(|it| it.serials == request.serials);
-            !is_open && state.served.iter().any(|it| request.serials.contains(&it.serial))
+            let is_open = state
+                .accept
+                .as_ref()
+                .is_some_and(|it| it.serials == request.serials);
+            !is_open
+                && state
+                    .served
+                    .iter()
+                    .any(|it| request.serials.contains(&it.serial))
         })
     }
 
@@ -111,7 +133,10 @@ impl Command {
                 return Ok(states);
             }
         }
-        bail!("the request is stored, but has had no effect for {} s: see portcullis problems", self.args.timeout)
+        bail!(
+            "the request is stored, but has had no effect for {} s: see portcullis problems",
+            self.args.timeout
+        )
     }
 
     /// Asks the gateway, or each replica that responds.
@@ -133,7 +158,10 @@ impl Command {
             }
         }
 
-        let states: Vec<RenewalState> = answers.into_iter().map(serde_json::from_value).collect::<Result<_, _>>()?;
+        let states: Vec<RenewalState> = answers
+            .into_iter()
+            .map(serde_json::from_value)
+            .collect::<Result<_, _>>()?;
         if states.iter().all(|state| state.served.is_empty()) {
             bail!("the gateway has no certificate for this name: portcullis certs lists the names");
         }
@@ -141,7 +169,9 @@ impl Command {
     }
 
     fn print(&self, states: &[RenewalState]) -> anyhow::Result<()> {
-        let Some(state) = states.first() else { return Ok(()) };
+        let Some(state) = states.first() else {
+            return Ok(());
+        };
         if self.args.target.admin.output == AdminOutput::Json {
             return Ok(EscapedText::json(&serde_json::to_value(state)?)?.print()?);
         }

@@ -56,6 +56,7 @@ pub(super) fn changes(examined: &OfflineGateway, diagnostics: &[Diagnostic]) -> 
             messages.extend(of_mesh(snapshot, route));
             messages.extend(since_0_7::of_standby(snapshot, route));
             messages.extend(since_0_7::of_challenge_path(host, route));
+            messages.extend(since_0_7::of_revocation_lists(host));
             messages.extend(of_site(&examined.origins, host, route));
             if let Some(set) = annotations(&examined.store, route) {
                 messages.extend(of_annotations(examined, host, route, set));

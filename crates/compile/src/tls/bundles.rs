@@ -54,7 +54,11 @@ pub(crate) fn read(store: &Store, (kind, name): &ObjectKey) -> Option<Arc<Client
             let others = data.iter().filter(|(key, _)| *key != "ca.crt");
             let lists = others.filter(|(key, text)| is_meant_as_crl(key, text.as_bytes()));
             let lists = pem::join_revocation_lists(lists.map(|(_, text)| text.as_bytes()));
-            ClientCa::with_lists(data.get("ca.crt")?.as_bytes(), lists.as_deref(), lists.is_some() && data.contains_key("ca.crl"))
+            ClientCa::with_lists(
+                data.get("ca.crt")?.as_bytes(),
+                lists.as_deref(),
+                lists.is_some() && data.contains_key("ca.crl"),
+            )
         }
         _ => ClientCa::new(
             store.cluster_trust_bundle(name)?.certificates.as_bytes(),

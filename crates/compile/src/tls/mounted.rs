@@ -127,8 +127,13 @@ pub(crate) fn files_for<'a>(
 
     // Clients without a server name get the certificate for an address. So a file that also has
     // names must not take them from the default certificate, unless the address is a host.
-    if matches!(host, HostPattern::Exact(name) if name.address().is_some()) && store.routes_for(host).is_empty() {
-        files.retain(|file| file.key_pair().is_some_and(|pair| pair.hosts().any(|it| it == *host)));
+    if matches!(host, HostPattern::Exact(name) if name.address().is_some())
+        && store.routes_for(host).is_empty()
+    {
+        files.retain(|file| {
+            file.key_pair()
+                .is_some_and(|pair| pair.hosts().any(|it| it == *host))
+        });
     }
     if !settings.certificate_folders.is_empty()
         && let Some(wildcard) = host.wildcard()

@@ -278,9 +278,15 @@ impl LeafChanges {
         }
 
         if has_changes {
-            let in_use = self.after.0.values().flatten().map(|used| &*used.certificate);
+            let in_use = self
+                .after
+                .0
+                .values()
+                .flat_map(|uses| uses.iter())
+                .map(|used| &*used.certificate);
             let unmatched = gate.unmatched_setting(in_use, !renewal_warnings.is_empty());
-            out.report.set(ReportSubject::Rejections, Vec::from_iter(unmatched));
+            out.report
+                .set(ReportSubject::Rejections, Vec::from_iter(unmatched));
         }
 
         CompiledStaples {

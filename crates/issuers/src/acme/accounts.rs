@@ -258,7 +258,10 @@ mod tests {
             .map(|accounts| accounts[0].key_type)
         };
         assert_eq!(account("").unwrap(), None);
-        assert_eq!(account("key-type: rsa-3072").unwrap(), Some(AcmeKeyType::Rsa3072));
+        assert_eq!(
+            account("key-type: rsa-3072").unwrap(),
+            Some(AcmeKeyType::Rsa3072)
+        );
         let error = account("key-type: rsa").unwrap_err().to_string();
         assert!(
             error.contains("key-type: expected one of ecdsa-p256, "),

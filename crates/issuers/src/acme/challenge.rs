@@ -110,7 +110,11 @@ impl ChallengeSolver {
     }
 
     /// Waits until an order may use its DNS provider, and keeps others out until the result is dropped.
-    pub(super) async fn turn<'a>(&'a self, subject: &'a AcmeSubject, request: &AcmeCertificateRequest) -> Option<MutexGuard<'a, ()>> {
+    pub(super) async fn turn<'a>(
+        &'a self,
+        subject: &'a AcmeSubject,
+        request: &AcmeCertificateRequest,
+    ) -> Option<MutexGuard<'a, ()>> {
         match self.proofs(subject, request).ok()?[..] {
             [Proof::Dns(provider, domain)] => provider.turn(domain).await,
             _ => None,

@@ -221,6 +221,7 @@ impl DnsProvider {
 
 /// Returns the name of the challenge record for `domain`, which a CNAME can delegate.
 async fn record_name(resolver: &ChallengeResolver, domain: &HostName) -> anyhow::Result<Name> {
-    let name = absolute(&format!("_acme-challenge.{domain}")).context("the name is too long for DNS-01")?;
+    let name = absolute(&format!("_acme-challenge.{domain}"))
+        .context("the name is too long for DNS-01")?;
     resolver.canonical(name).await
 }

@@ -35,7 +35,11 @@ impl OrderKeyGenerator {
 
 /// Selects the key type of an order. `needs_rsa` is set for the spare of an RSA certificate, whose
 /// clients may support nothing else.
-pub fn select_type(configured: Option<AcmeKeyType>, previous: Option<&keys::KeyPair>, needs_rsa: bool) -> AcmeKeyType {
+pub fn select_type(
+    configured: Option<AcmeKeyType>,
+    previous: Option<&keys::KeyPair>,
+    needs_rsa: bool,
+) -> AcmeKeyType {
     let previous = previous.and_then(type_of);
     let is_rsa = |it: &AcmeKeyType| !matches!(it, AcmeKeyType::EcdsaP256 | AcmeKeyType::EcdsaP384);
     let mut preferred = configured.into_iter().chain(previous);

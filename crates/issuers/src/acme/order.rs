@@ -335,8 +335,15 @@ impl OrderAttempt<'_> {
         account: &str,
     ) -> Result<KeyPair, AcmeRequestError> {
         let job = self.job;
-        let previous = job.seen.as_ref().and_then(|record| record.newest()?.pem.parse().ok());
-        let key_type = select_type(job.account.key_type, previous.as_ref(), job.request.needs_rsa);
+        let previous = job
+            .seen
+            .as_ref()
+            .and_then(|record| record.newest()?.pem.parse().ok());
+        let key_type = select_type(
+            job.account.key_type,
+            previous.as_ref(),
+            job.request.needs_rsa,
+        );
         let key = self.client.account_states[job.issuer]
             .keys
             .generate(key_type)

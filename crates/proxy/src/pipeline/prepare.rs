@@ -63,6 +63,20 @@ impl SelectedRoute {
     pub fn has_folder(&self) -> bool {
         self.destination.cluster.is_folder
     }
+
+    /// Gets the response of the folder. That must happen before [`prepare`] changes the request.
+    pub async fn read_folder(
+        &mut self,
+        request: &mut ClientRequest<'_>,
+        context: &mut RequestContext<'_>,
+    ) -> Result<(), Box<Refusal>> {
+        let endpoint = self.destination.cluster.endpoints.first();
+        if let Some(Endpoint::Folder(folder)) = endpoint.map(|it| &**it) {
+            let response = file::respond(folder, request, self, context).await?;
+            self.destination.response = Some(Box::new(response));
+        }
+        Ok(())
+    }
 }
 
 /// Selects the backend of an admitted request.
@@ -100,31 +114,11 @@ pub fn select(
     })
 }
 
-/// Like [`prepare`], if the backend is a folder. The result has the folder's response.
-pub async fn prepare_for_folder<'a>(
-    mut request: ClientRequest<'a>,
-    mut selected: SelectedRoute,
-    admitted: AccessProof,
-    context: &mut RequestContext<'_>,
-) -> Result<BackendRequest<'a>, Box<Refusal>> {
-    if let Some(Endpoint::Folder(folder)) = selected
-        .destination
-        .cluster
-        .endpoints
-        .first()
-        .map(|it| &**it)
-    {
-        let response = file::respond(folder, &mut request, &selected, context).await?;
-        selected.destination.response = Some(Box::new(response));
-    }
-    prepare(request, selected, admitted, context)
-}
-
 /// Turns the admitted request into the backend request.
 ///
 /// Everything that depends on the client's request is computed before that request is changed, so
 /// that no variable reads what is meant for the backend.
-#[inline(always)]
+#[inline]
 pub fn prepare<'a>(
     request: ClientRequest<'a>,
     selected: SelectedRoute,

@@ -73,16 +73,22 @@ impl UnpairedFiles {
     /// Returns a key file for a certificate, or a certificate file for a key.
     pub fn counterpart(&self, half: &UnpairedFile) -> Option<&Path> {
         let is_key = |half: &UnpairedFile| matches!(half.contents, FileContents::Key(_));
-        let mut singles = self.with_same_key(half).filter(|other| other.key_file.is_none());
+        let mut singles = self
+            .with_same_key(half)
+            .filter(|other| other.key_file.is_none());
         if let Some(other) = singles.find(|other| is_key(other) != is_key(half)) {
             return Some(&other.file);
         }
 
         // A copy of a pair's certificate is no renewal, and may be meant for verifying a peer.
         let leaf = half.contents.leaf()?;
-        let mut pairs = self.with_same_key(half).filter(|other| other.key_file.is_some());
+        let mut pairs = self
+            .with_same_key(half)
+            .filter(|other| other.key_file.is_some());
         let first = pairs.next()?;
-        let is_copy = pairs.chain([first]).any(|pair| pair.contents.leaf() == Some(leaf));
+        let is_copy = pairs
+            .chain([first])
+            .any(|pair| pair.contents.leaf() == Some(leaf));
         first.key_file.as_deref().filter(|_| !is_copy)
     }
 
@@ -101,7 +107,9 @@ impl UnpairedFiles {
             .filter_map(|other| match other.contents {
                 FileContents::Certificates {
                     fingerprint, count, ..
-                } if fingerprint == leaf && other.key_file.is_none() => Some((Reverse(count), &*other.file)),
+                } if fingerprint == leaf && other.key_file.is_none() => {
+                    Some((Reverse(count), &*other.file))
+                }
                 _ => None,
             });
         chains

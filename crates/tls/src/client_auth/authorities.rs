@@ -184,12 +184,20 @@ impl ClientAuthorities {
         }
     }
 
+    /// Whether there are lists, but a CA needs none.
+    pub fn has_optional_lists(&self) -> bool {
+        self.trust.has_optional_lists()
+    }
+
     fn read(bundle: &ClientCa) -> Result<Self, AuthoritiesError> {
         let certificates = match pem::parse_saved_file::<CertificateDer>(&bundle.certificates) {
             Ok(certificates) if !certificates.is_empty() => certificates,
             _ => return Err(AuthoritiesError::NoCertificate),
         };
-        let lists = match bundle.lists().map(pem::parse_saved_file::<CertificateRevocationListDer>) {
+        let lists = match bundle
+            .lists()
+            .map(pem::parse_saved_file::<CertificateRevocationListDer>)
+        {
             None => Vec::new(),
             Some(Ok(lists)) if !lists.is_empty() => lists,
             Some(_) => return Err(AuthoritiesError::NoList),

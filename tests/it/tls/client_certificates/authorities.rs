@@ -48,9 +48,14 @@ fn a_list_among_the_certificates_revokes_only_what_it_names() {
 
     // As in nginx, `ca.crl` makes each CA need a list.
     let in_bundle = ca("ca", &(list.clone() + &certificates), None);
-    for (secret, expected) in [(in_bundle, 200), (ca("ca", &certificates, Some(&list)), 400)] {
+    for (secret, expected) in [
+        (in_bundle, 200),
+        (ca("ca", &certificates, Some(&list)), 400),
+    ] {
         let plan = Edge::before(&backend).manifest(secret);
-        let edge = plan.host(A, &[("secret", "ca"), ("verify-depth", "2")]).start();
+        let edge = plan
+            .host(A, &[("secret", "ca"), ("verify-depth", "2")])
+            .start();
         assert_eq!(edge.connect_as(A, &partner).get(A, "/").status, expected);
         assert_eq!(edge.connect_as(A, &revoked).get(A, "/").status, 400);
     }

@@ -104,16 +104,26 @@ fn survive(reflexes: &[Reflex]) {
 
         // A few clients accept anything, as a probe does.
         for (source, pair) in SOURCES.iter().zip(&current) {
-            eventually("the latest renewal", || *gateway.tls_client(&source.host()).wire.certificate() == *leaf_of(pair));
+            eventually("the latest renewal", || {
+                *gateway.tls_client(&source.host()).wire.certificate() == *leaf_of(pair)
+            });
         }
     }
 
     for source in SOURCES {
         let printed = decide(&gateway, "undo", &source.host());
-        assert!(printed.contains("gets serial 0a of"), "{source:?}: {printed}");
+        assert!(
+            printed.contains("gets serial 0a of"),
+            "{source:?}: {printed}"
+        );
     }
     assert_serves(&gateway, &old, &first, "right after the command");
-    assert_serves(&gateway.stop_and_start(), &old, &first, "after another stop");
+    assert_serves(
+        &gateway.stop_and_start(),
+        &old,
+        &first,
+        "after another stop",
+    );
 }
 
 #[test]
@@ -137,7 +147,9 @@ fn an_undo_can_be_repeated_and_taken_back() {
     for source in SOURCES.iter().chain(&SOURCES) {
         decide(&gateway, "undo", &source.host());
     }
-    let gateway = through_interruptions(gateway, |gateway, when| assert_serves(gateway, &old, &first, when));
+    let gateway = through_interruptions(gateway, |gateway, when| {
+        assert_serves(gateway, &old, &first, when)
+    });
 
     for source in SOURCES {
         assert!(decide(&gateway, "accept", &source.host()).contains("gets serial 0b of"));
@@ -152,7 +164,11 @@ fn accept_releases_a_hold_and_gives_up_the_way_back() {
     let held = renew(&gateway, &staging, 0xb);
     until_held(&gateway, "StagingCertificate");
     assert_cannot_undo(&gateway, "file.example", "holds it already");
-    assert!(run_against(&gateway, &["problems"]).1.contains("portcullis certs accept file.example"));
+    assert!(
+        run_against(&gateway, &["problems"])
+            .1
+            .contains("portcullis certs accept file.example")
+    );
 
     for (source, pair) in SOURCES.iter().zip(&held) {
         decide(&gateway, "accept", &source.host());
@@ -166,7 +182,10 @@ fn accept_releases_a_hold_and_gives_up_the_way_back() {
 fn accept_does_not_release_what_no_client_takes() {
     let pki = Pki::new();
     let (gateway, first) = start(&pki);
-    let expired = pki.first.leaf(&["ingress.example"]).valid(now() - 9 * DAY, now() - DAY);
+    let expired = pki
+        .first
+        .leaf(&["ingress.example"])
+        .valid(now() - 9 * DAY, now() - DAY);
     gateway.until_applied(|| Source::Ingress.write(&gateway.folder, &expired.issue()));
 
     let (code, _, error) = run_against(&gateway, &["certs", "accept", "ingress.example"]);
@@ -178,7 +197,9 @@ fn accept_does_not_release_what_no_client_takes() {
 fn an_issued_certificate_is_undone_after_a_stop() {
     const HOST: &str = "ingress.example";
     let ca = ScriptedCa::start();
-    let gateway = sites::setup(&ca.settings()).manifest(ingress(HOST, None)).start();
+    let gateway = sites::setup(&ca.settings())
+        .manifest(ingress(HOST, None))
+        .start();
     let root = ca.root_pem();
     let first = eventually(HOST, || verified(&gateway, &root, HOST));
 
@@ -189,11 +210,16 @@ fn an_issued_certificate_is_undone_after_a_stop() {
     let gateway = gateway.stop_and_start();
     eventually("the advice", || {
         let (_, text, _) = run_against(&gateway, &["problems"]);
-        text.contains("portcullis certs undo ingress.example").then_some(()).ok_or(text)
+        text.contains("portcullis certs undo ingress.example")
+            .then_some(())
+            .ok_or(text)
     });
 
     decide(&gateway, "undo", HOST);
     through_interruptions(gateway, |gateway, when| {
-        assert!(verified(gateway, &root, HOST).as_ref() == Ok(&first), "{when}");
+        assert!(
+            verified(gateway, &root, HOST).as_ref() == Ok(&first),
+            "{when}"
+        );
     });
 }

@@ -27,11 +27,18 @@ fn a_leftover_ca_crt_holds_only_a_chain_without_its_root() {
     let (old, new) = (Pki::new(), Pki::new());
     let with_old_ca = |pair: &PemPair| secret("tls", pair, Some(&old.root.pem()));
     let first = old.first.leaf(&[HOST]).issue();
-    let gateway = setup("").manifest(ingress(HOST, Some("tls"))).named("tls.yaml", &with_old_ca(&first)).start();
+    let gateway = setup("")
+        .manifest(ingress(HOST, Some("tls")))
+        .named("tls.yaml", &with_old_ca(&first))
+        .start();
 
     let mut moved = new.first.leaf(&[HOST]).issue();
     moved.chain_pem = new.first.pem();
-    for held in [new.first.leaf(&[HOST]).self_signed(), moved.clone().without_chain(), moved.clone()] {
+    for held in [
+        new.first.leaf(&[HOST]).self_signed(),
+        moved.clone().without_chain(),
+        moved.clone(),
+    ] {
         gateway.until_applied(|| gateway.write("tls.yaml", &with_old_ca(&held)));
         assert!(serves(&gateway, &first));
     }
@@ -44,8 +51,16 @@ fn a_leftover_ca_crt_holds_only_a_chain_without_its_root() {
 #[test]
 fn a_renewal_under_another_name_finds_the_key_of_its_predecessor() {
     let pki = Pki::new();
-    let first = pki.first.leaf(&[HOST]).valid(now() - 80 * DAY, now() + 10 * DAY).issue();
-    let renewed = pki.first.leaf(&[HOST]).valid(now() - DAY, now() + 90 * DAY).issue_for_key_of(&first);
+    let first = pki
+        .first
+        .leaf(&[HOST])
+        .valid(now() - 80 * DAY, now() + 10 * DAY)
+        .issue();
+    let renewed = pki
+        .first
+        .leaf(&[HOST])
+        .valid(now() - DAY, now() + 90 * DAY)
+        .issue_for_key_of(&first);
     let gateway = setup("")
         .manifest(ingress(HOST, None))
         .named("shop.crt", &first.certificates_pem())
@@ -53,17 +68,25 @@ fn a_renewal_under_another_name_finds_the_key_of_its_predecessor() {
         .start();
 
     gateway.write("shop-2027.crt", &renewed.certificates_pem());
-    through_interruptions(gateway, |gateway, when| eventually(when, || serves(gateway, &renewed)));
+    through_interruptions(gateway, |gateway, when| {
+        eventually(when, || serves(gateway, &renewed))
+    });
 }
 
 #[test]
 fn a_file_with_a_name_and_an_address_serves_both() {
     let pair = Pki::new().first.leaf(&[HOST, "127.0.0.1"]).issue();
     let sites = |hosts: &str| format!("kind: Sites\nsites: {{{hosts}}}");
-    let gateway = setup("").named("sites.yaml", &sites("shop.example: 1")).named("shop.pem", &file(&pair)).start();
+    let gateway = setup("")
+        .named("sites.yaml", &sites("shop.example: 1"))
+        .named("shop.pem", &file(&pair))
+        .start();
     let serves_address = || *Client::tls(gateway.https, None).wire.certificate() == *leaf_of(&pair);
     assert!(serves(&gateway, &pair));
-    assert!(!serves_address(), "an address without a site reveals no name");
+    assert!(
+        !serves_address(),
+        "an address without a site reveals no name"
+    );
 
     gateway.write("sites.yaml", &sites("shop.example: 1, 127.0.0.1: 1"));
     eventually("the address", serves_address);
@@ -76,20 +99,39 @@ fn with_merkle_proof(pair: PemPair) -> PemPair {
     for at in found.collect::<Vec<_>>() {
         der[at..at + 8].copy_from_slice(b"\x2b\x06\x01\x05\x05\x07\x06\x43");
     }
-    PemPair { leaf_pem: pem::encode("CERTIFICATE", &der), ..pair.without_chain() }
+    PemPair {
+        leaf_pem: pem::encode("CERTIFICATE", &der),
+        ..pair.without_chain()
+    }
 }
 
 #[test]
 fn a_key_type_never_outranks_trust() {
     let (public, company) = (Pki::new(), Authority::new("company"));
-    let trusted = public.first.leaf(&[HOST]).algorithm(KeyPairAlgorithm::EcdsaP384).issue();
-    let preferred_key = |ca: &Authority| ca.leaf(&[HOST]).algorithm(KeyPairAlgorithm::EcdsaP256).issue();
+    let trusted = public
+        .first
+        .leaf(&[HOST])
+        .algorithm(KeyPairAlgorithm::EcdsaP384)
+        .issue();
+    let preferred_key = |ca: &Authority| {
+        ca.leaf(&[HOST])
+            .algorithm(KeyPairAlgorithm::EcdsaP256)
+            .issue()
+    };
     let start = |twin: &PemPair| {
-        let files = setup("").named("trusted.pem", &file(&trusted)).named("twin.pem", &file(twin));
-        files.manifest(ingress(HOST, None)).trusting(&public.root.pem()).start()
+        let files = setup("")
+            .named("trusted.pem", &file(&trusted))
+            .named("twin.pem", &file(twin));
+        files
+            .manifest(ingress(HOST, None))
+            .trusting(&public.root.pem())
+            .start()
     };
 
-    for twin in [preferred_key(&company), with_merkle_proof(preferred_key(&public.first))] {
+    for twin in [
+        preferred_key(&company),
+        with_merkle_proof(preferred_key(&public.first)),
+    ] {
         let gateway = start(&twin);
         assert!(verified(&gateway, &public.root.pem(), HOST) == Ok(leaf_of(&trusted)));
         let findings = [messages(&gateway, "warning"), messages(&gateway, "error")].concat();
@@ -103,11 +145,23 @@ fn a_key_type_never_outranks_trust() {
 #[test]
 fn a_held_certificate_that_takes_over_at_expiry_is_a_problem() {
     let pki = Pki::new();
-    let first = pki.first.leaf(&[HOST]).valid(now() - DAY, now() + 12).issue();
+    let first = pki
+        .first
+        .leaf(&[HOST])
+        .valid(now() - DAY, now() + 12)
+        .issue();
     let placeholder = pki.first.leaf(&[HOST]).self_signed();
-    let gateway = setup("").manifest(ingress(HOST, Some("tls"))).named("tls.yaml", &secret("tls", &first, None)).start();
+    let gateway = setup("")
+        .manifest(ingress(HOST, Some("tls")))
+        .named("tls.yaml", &secret("tls", &first, None))
+        .start();
 
     gateway.write("tls.yaml", &secret("tls", &placeholder, None));
     eventually("the takeover", || serves(&gateway, &placeholder));
-    eventually("the problem", || gateway.api("problems").to_string().contains("SelfSignedCertificate"));
+    eventually("the problem", || {
+        gateway
+            .api("problems")
+            .to_string()
+            .contains("SelfSignedCertificate")
+    });
 }

@@ -11,7 +11,9 @@ use crate::tls::client_certificates::setup::{A, B, Edge, ca, client};
 fn lost(gateway: &Gateway) -> String {
     let answer = gateway.api("problems");
     let all = answer["problems"].as_array().unwrap().iter();
-    all.filter(|it| it["reason"] == "SuccessesLost").map(ToString::to_string).collect()
+    all.filter(|it| it["reason"] == "SuccessesLost")
+        .map(ToString::to_string)
+        .collect()
 }
 
 /// Sends enough requests for the monitor to rely on them.
@@ -24,7 +26,11 @@ fn visit(gateway: &Gateway, request: impl Fn()) {
 
 #[test]
 fn a_new_client_ca_that_refuses_everyone_is_named() {
-    let (old, new, backend) = (Authority::new("old"), Authority::new("new"), Backend::echo());
+    let (old, new, backend) = (
+        Authority::new("old"),
+        Authority::new("new"),
+        Backend::echo(),
+    );
     let (partner, newcomer) = (client(&old, "partner"), client(&new, "newcomer"));
     let edge = Edge::before(&backend)
         .authorities(&old.pem())
@@ -33,28 +39,48 @@ fn a_new_client_ca_that_refuses_everyone_is_named() {
         .start();
     let gateway = &edge.gateway;
     let status = |host, pair| edge.connect_as(host, pair).get(host, "/").status;
-    visit(gateway, || assert_eq!([status(A, &partner), status(B, &partner)], [200; 2]));
+    visit(gateway, || {
+        assert_eq!([status(A, &partner), status(B, &partner)], [200; 2])
+    });
 
     // The clients of B have moved in time.
     gateway.until_applied(|| gateway.write("ca.yaml", &ca("ca", &new.pem(), None)));
     let problem = eventually("the problem", || {
-        assert_eq!([status(A, &partner), status(B, &partner), status(B, &newcomer)], [400, 400, 200]);
+        assert_eq!(
+            [
+                status(A, &partner),
+                status(B, &partner),
+                status(B, &newcomer)
+            ],
+            [400, 400, 200]
+        );
         Some(lost(gateway)).filter(|it| !it.is_empty())
     });
-    assert!(problem.contains(A) && problem.contains("client CAs changed") && !problem.contains(B), "{problem}");
+    assert!(
+        problem.contains(A) && problem.contains("client CAs changed") && !problem.contains(B),
+        "{problem}"
+    );
 
     gateway.write("ca.yaml", &ca("ca", &(new.pem() + &old.pem()), None));
-    eventually("the end of the problem", || status(A, &partner) == 200 && lost(gateway).is_empty());
+    eventually("the end of the problem", || {
+        status(A, &partner) == 200 && lost(gateway).is_empty()
+    });
 }
 
 #[test]
 fn a_wrong_backend_is_named_but_not_the_refusals_that_an_edit_asks_for() {
     let right = Backend::echo();
-    let wrong = Backend::answering("HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n", After::Close);
+    let wrong = Backend::answering(
+        "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n",
+        After::Close,
+    );
     let [right_port, wrong_port] = [&right, &wrong].map(|it| it.address().port());
-    let sites = |a: &str, b: &str| format!("kind: Sites\nsites:\n  http://{A}: {a}\n  http://{B}: {b}\n");
+    let sites =
+        |a: &str, b: &str| format!("kind: Sites\nsites:\n  http://{A}: {a}\n  http://{B}: {b}\n");
     let first = right_port.to_string();
-    let gateway = Setup::new().named("sites.yaml", &sites(&first, &first)).start();
+    let gateway = Setup::new()
+        .named("sites.yaml", &sites(&first, &first))
+        .start();
     let statuses = || [A, B].map(|host| gateway.client().get(host, "/").status);
     visit(&gateway, || assert_eq!(statuses(), [200; 2]));
 
@@ -64,5 +90,8 @@ fn a_wrong_backend_is_named_but_not_the_refusals_that_an_edit_asks_for() {
         assert_eq!(statuses(), [404, 403]);
         Some(lost(&gateway)).filter(|it| !it.is_empty())
     });
-    assert!(problem.contains(A) && problem.contains("backend changed") && !problem.contains(B), "{problem}");
+    assert!(
+        problem.contains(A) && problem.contains("backend changed") && !problem.contains(B),
+        "{problem}"
+    );
 }

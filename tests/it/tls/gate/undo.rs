@@ -110,7 +110,9 @@ fn renewals_from_the_rejected_root_stay_held_and_others_end_the_hold() {
 
         until_served(&gateway, &next.root, &renew(&gateway, &next.second, 0xd));
         let is_new_root = std::ptr::eq(next, &third);
-        eventually("only a warning keeps the keys", || has_keys(&gateway) == is_new_root);
+        eventually("only a warning keeps the keys", || {
+            has_keys(&gateway) == is_new_root
+        });
 
         // The rejected root is forgotten with the hold, although the setting stands.
         until_served(&gateway, &new.root, &renew(&gateway, &new.first, 0xe));
@@ -206,7 +208,11 @@ fn a_forgotten_predecessor_never_returns() {
 fn a_rejection_takes_the_digits_that_certs_shows_and_is_reported_if_it_matches_nothing() {
     let (old, new) = (Pki::new(), Pki::new());
     let first = old.first.leaf(&[HOST]).issue();
-    let second = new.first.leaf(&[HOST]).serial(0x1234_5678_9abc_def0).issue();
+    let second = new
+        .first
+        .leaf(&[HOST])
+        .serial(0x1234_5678_9abc_def0)
+        .issue();
     let gateway = start(&first, "");
     let is_reported = || gateway.reasons().contains(&"RejectionUnmatched".into());
 

@@ -414,7 +414,11 @@ impl HostChecks<'_> {
     }
 
     /// Reports that the certificate comes from the last good version of its file.
-    fn invalid_file(&self, host: &HostPattern, certificate: &ServedCertificate) -> Option<ServingProblem> {
+    fn invalid_file(
+        &self,
+        host: &HostPattern,
+        certificate: &ServedCertificate,
+    ) -> Option<ServingProblem> {
         let secret = certificate.secret.as_ref()?;
         let object = ObjectRef::new(Kind::Secret, secret);
         let about_leaf = self
@@ -450,7 +454,11 @@ impl HostChecks<'_> {
 
     /// Like [`Self::gate_warning`], with the undo if there is one. Many clients send no alert, so
     /// the advice does not wait for those.
-    fn doubtful_renewal(&self, host: &HostPattern, certificate: &ServedCertificate) -> Option<ServingProblem> {
+    fn doubtful_renewal(
+        &self,
+        host: &HostPattern,
+        certificate: &ServedCertificate,
+    ) -> Option<ServingProblem> {
         let mut problem = self.gate_warning(certificate)?;
         if let Some(repair) = self.repairs.undo_if_needed(host, certificate, self.now) {
             problem.repair = repair;

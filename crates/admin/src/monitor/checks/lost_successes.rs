@@ -48,43 +48,63 @@ impl RiskyChange {
         presented: &[Arc<ServedCertificate>],
         now: Timestamp,
     ) -> Option<Arc<Self>> {
-        let is_new = |new: &&Arc<ServedCertificate>| previous.presented.iter().all(|old| id(old) != id(new));
+        let is_new =
+            |new: &&Arc<ServedCertificate>| previous.presented.iter().all(|old| id(old) != id(new));
         let (kind, object) = if has_other_client_cas(&previous.host, host) {
-            (Changed::ClientCas, host.routes.first().map(ServedRoute::owner))
+            (
+                Changed::ClientCas,
+                host.routes.first().map(ServedRoute::owner),
+            )
         } else if let Some(new) = presented.iter().find(is_new) {
             (Changed::Certificate(new.clone()), secret_of(new))
         } else if let Some(route) = redirected_route(&previous.host, host) {
             (Changed::Backends, Some(route.owner()))
         } else {
             // Any other edit of the routes, such as a new password, may ask for the refusals.
-            let routes = |host: &ServedHost| Vec::from_iter(host.routes.iter().map(|it| Arc::as_ptr(&it.route)));
+            let routes = |host: &ServedHost| {
+                Vec::from_iter(host.routes.iter().map(|it| Arc::as_ptr(&it.route)))
+            };
             let change = previous.change.clone()?;
-            let is_superseded = matches!(change.kind, Changed::Backends) && routes(&previous.host) != routes(host);
+            let is_superseded =
+                matches!(change.kind, Changed::Backends) && routes(&previous.host) != routes(host);
             let is_watched = now < change.at + WATCH || reported(previous).is_some();
             return (is_watched && !is_superseded).then_some(change);
         };
-        Some(Arc::new(Self { at: now, kind, object }))
+        Some(Arc::new(Self {
+            at: now,
+            kind,
+            object,
+        }))
     }
 }
 
 fn has_other_client_cas(old: &ServedHost, new: &ServedHost) -> bool {
     let [old, new] = [old, new].map(|host| host.client_auth.as_deref().and_then(ClientAuth::check));
-    old.zip(new).is_some_and(|(old, new)| !old.authorities.is_same(&new.authorities))
+    old.zip(new)
+        .is_some_and(|(old, new)| !old.authorities.is_same(&new.authorities))
 }
 
 /// Returns a route that has got another backend, if nothing else has changed.
 fn redirected_route<'a>(old: &ServedHost, new: &'a ServedHost) -> Option<&'a ServedRoute> {
     let mut pairs = old.routes.iter().zip(&new.routes);
-    let (_, moved) = pairs.clone().find(|(old, new)| old.backend().zip(new.backend()).is_some_and(|(old, new)| old != new))?;
+    let (_, moved) = pairs.clone().find(|(old, new)| {
+        old.backend()
+            .zip(new.backend())
+            .is_some_and(|(old, new)| old != new)
+    })?;
 
     let has_same_guards = |(old, new): (&ServedRoute, &ServedRoute)| {
-        old.route.path == new.route.path && new.route.guards().all(|guard| old.route.has_guard(guard))
+        old.route.path == new.route.path
+            && new.route.guards().all(|guard| old.route.has_guard(guard))
     };
     (old.routes.len() == new.routes.len() && pairs.all(has_same_guards)).then_some(moved)
 }
 
 fn reported(verdict: &HostVerdict) -> Option<&Arc<ServingProblem>> {
-    verdict.problems.iter().find(|problem| problem.reason == Reason::SuccessesLost)
+    verdict
+        .problems
+        .iter()
+        .find(|problem| problem.reason == Reason::SuccessesLost)
 }
 
 impl HostChecks<'_> {
@@ -95,7 +115,9 @@ impl HostChecks<'_> {
         previous: &HostVerdict,
         history: &TrafficHistory,
     ) -> Option<ServingProblem> {
-        let samples = history.of(&host.pattern).map(|series| series.last::<SAMPLES>());
+        let samples = history
+            .of(&host.pattern)
+            .map(|series| series.last::<SAMPLES>());
         let samples = samples.as_ref().map_or(&[][..], |it| &it[..]);
         let successes = |sample: &TrafficSample| u64::from(sample.classes[0].get());
 
@@ -119,16 +141,26 @@ impl HostChecks<'_> {
         }
 
         let (what, repair) = match (&change.kind, &change.object) {
-            (Changed::Certificate(new), _) => ("certificate", self.repairs.rejected(&host.pattern, new, history, self.now)),
+            (Changed::Certificate(new), _) => (
+                "certificate",
+                self.repairs.rejected(&host.pattern, new, history, self.now),
+            ),
             (Changed::ClientCas, Some(owner)) => {
-                let action = "Unless it was withdrawn, add the previous CA to the ca.crt that is named";
+                let action =
+                    "Unless it was withdrawn, add the previous CA to the ca.crt that is named";
                 ("client CAs", self.repairs.edit(owner, action))
             }
-            (Changed::Backends, Some(owner)) => ("backend", self.repairs.edit(owner, "Check the backend")),
+            (Changed::Backends, Some(owner)) => {
+                ("backend", self.repairs.edit(owner, "Check the backend"))
+            }
             (_, None) => return None,
         };
         Some(ServingProblem {
-            state: if lost >= MANY_SUCCESSES { ServingState::Fails } else { ServingState::Degraded },
+            state: if lost >= MANY_SUCCESSES {
+                ServingState::Fails
+            } else {
+                ServingState::Degraded
+            },
             reason: Reason::SuccessesLost,
             symptom: "No success since a change",
             object: change.object.clone(),
@@ -144,7 +176,13 @@ impl HostChecks<'_> {
     }
 
     /// Counts only the failures that this kind of change can cause.
-    fn failures_from(&self, host: &ServedHost, change: &RiskyChange, after: &[TrafficSample], history: &TrafficHistory) -> u64 {
+    fn failures_from(
+        &self,
+        host: &ServedHost,
+        change: &RiskyChange,
+        after: &[TrafficSample],
+        history: &TrafficHistory,
+    ) -> u64 {
         let sum = |pick: fn(&TrafficSample) -> u32| after.iter().map(pick).map(u64::from).sum();
         let handshakes = sum(|sample| sample.handshakes_failed.get());
         match change.kind {
@@ -155,7 +193,12 @@ impl HostChecks<'_> {
                 let refusals = history.errors.of(&host.pattern).iter().filter(|entry| {
                     use Refusal::{ClientCertificateBad, ClientCertificateMissing};
                     entry.last > change.at
-                        && matches!(entry.error.cause, HostErrorCause::Refusal(ClientCertificateBad | ClientCertificateMissing))
+                        && matches!(
+                            entry.error.cause,
+                            HostErrorCause::Refusal(
+                                ClientCertificateBad | ClientCertificateMissing
+                            )
+                        )
                 });
                 handshakes + refusals.map(|entry| entry.recent(self.now)).sum::<u64>()
             }

@@ -89,9 +89,7 @@ impl HostChecks<'_> {
             symptom: "Rejected certificate",
             object: Some(ObjectRef::new(Kind::Secret, secret)),
             message,
-            repair: self
-                .repairs
-                .rejected(host, certificate, history, self.now),
+            repair: self.repairs.rejected(host, certificate, history, self.now),
             since: self.now,
             port: None,
         })

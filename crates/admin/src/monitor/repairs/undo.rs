@@ -31,15 +31,28 @@ impl<'a> Repairs<'a> {
         now: Timestamp,
     ) -> Option<UndoPlan<'a>> {
         let pair = &served.pair;
-        let earlier: Vec<_> = self.0.predecessors.of(served.secret.as_ref()?)
+        let earlier: Vec<_> = self
+            .0
+            .predecessors
+            .of(served.secret.as_ref()?)
             .iter()
             .take_while(|old| old.certificate.pair.fingerprint != pair.fingerprint)
-            .filter(|old| old.certificate.pair.is_accepted_at(now) && old.certificate.pair.serial != pair.serial)
+            .filter(|old| {
+                old.certificate.pair.is_accepted_at(now)
+                    && old.certificate.pair.serial != pair.serial
+            })
             .collect();
 
         // Earlier renewals may be as bad. Without traffic to show that, the first warning does.
-        let was_accepted = |old: &Predecessor| history?.of_certificate(host, id(&old.certificate))?.baseline.was_accepted();
-        let start = earlier.iter().rposition(|old| was_accepted(old) == Some(true))
+        let was_accepted = |old: &Predecessor| {
+            history?
+                .of_certificate(host, id(&old.certificate))?
+                .baseline
+                .was_accepted()
+        };
+        let start = earlier
+            .iter()
+            .rposition(|old| was_accepted(old) == Some(true))
             .or_else(|| earlier.iter().position(|old| old.has_warning))
             .or_else(|| earlier.iter().rposition(|old| was_accepted(old).is_none()))
             .unwrap_or(0);
@@ -48,11 +61,20 @@ impl<'a> Repairs<'a> {
             return None;
         };
         let bad = bad.iter().map(|old| &old.certificate.pair).chain([pair]);
-        Some(UndoPlan { serials: bad.map(|it| it.serial.to_string()).collect(), previous: &previous.certificate })
+        Some(UndoPlan {
+            serials: bad.map(|it| it.serial.to_string()).collect(),
+            previous: &previous.certificate,
+        })
     }
 
     /// Returns instructions for clients that reject `served`, a renewal.
-    pub fn rejected(self, host: &HostPattern, served: &ServedCertificate, history: &TrafficHistory, now: Timestamp) -> Instructions {
+    pub fn rejected(
+        self,
+        host: &HostPattern,
+        served: &ServedCertificate,
+        history: &TrafficHistory,
+        now: Timestamp,
+    ) -> Instructions {
         let Some(secret) = &served.secret else {
             return self.handshakes(host);
         };
@@ -72,13 +94,19 @@ impl<'a> Repairs<'a> {
                 ..self.handshakes(host)
             },
         };
-        let gone = "This replica no longer has the previous certificate, so it cannot undo the renewal. ";
+        let gone =
+            "This replica no longer has the previous certificate, so it cannot undo the renewal. ";
         repair.text.insert_str(0, gone);
         repair
     }
 
     /// Returns instructions for a renewal that is served with a warning.
-    pub fn undo_if_needed(self, host: &HostPattern, served: &ServedCertificate, now: Timestamp) -> Option<Instructions> {
+    pub fn undo_if_needed(
+        self,
+        host: &HostPattern,
+        served: &ServedCertificate,
+        now: Timestamp,
+    ) -> Option<Instructions> {
         let plan = self.undo_plan(host, served, None, now)?;
         let accept = self.decision_command("accept", host);
         Some(Instructions {
@@ -97,21 +125,40 @@ impl<'a> Repairs<'a> {
     fn undo(self, host: &HostPattern, secret: &ObjectName, plan: &UndoPlan<'_>) -> Instructions {
         let mut serials = plan.serials.clone();
         let declared = if self.is_secret(secret) {
-            format!("annotate Secret {secret} with {}", Decision::Reject.annotation())
+            format!(
+                "annotate Secret {secret} with {}",
+                Decision::Reject.annotation()
+            )
         } else {
             // Earlier rejections must stay.
-            serials.splice(..0, self.settings().reject_certificates.iter().map(ToString::to_string));
+            serials.splice(
+                ..0,
+                self.settings()
+                    .reject_certificates
+                    .iter()
+                    .map(ToString::to_string),
+            );
             format!("set {}", Decision::Reject.setting())
         };
         Instructions {
-            text: format!("Undo the renewal, so that clients get serial {} again", plan.previous.pair.serial),
-            code: format!("{}\n# With GitOps, {declared}: \"{}\"", self.decision_command("undo", host), serials.join(",")),
+            text: format!(
+                "Undo the renewal, so that clients get serial {} again",
+                plan.previous.pair.serial
+            ),
+            code: format!(
+                "{}\n# With GitOps, {declared}: \"{}\"",
+                self.decision_command("undo", host),
+                serials.join(",")
+            ),
         }
     }
 
     /// Whether the certificate is in an object that can be annotated, unlike a file or an issued one.
     pub fn is_secret(self, secret: &ObjectName) -> bool {
-        matches!(self.0.inventory.writer_of(secret), CertificateWriter::CertManager(_) | CertificateWriter::Operator)
+        matches!(
+            self.0.inventory.writer_of(secret),
+            CertificateWriter::CertManager(_) | CertificateWriter::Operator
+        )
     }
 
     fn decision_command(self, verb: &str, host: &HostPattern) -> String {

@@ -13,8 +13,8 @@ use portcullis_kube::Collection;
 use portcullis_store::decisions::{Decision, Decisions, FILE};
 use serde_json::{Value, json};
 
-use crate::report::TargetArgs;
 use crate::cluster::ClusterClient;
+use crate::report::TargetArgs;
 use crate::restart::local_supervisor;
 
 pub struct SerialList<'a> {
@@ -37,7 +37,11 @@ impl<'a> SerialList<'a> {
         target: &TargetArgs,
     ) -> anyhow::Result<Self> {
         let (namespace, name) = &request.source;
-        let path = |plural, namespace: &str, name: &str| Collection::new(&["v1"], plural).in_namespace(namespace).path_of(name);
+        let path = |plural, namespace: &str, name: &str| {
+            Collection::new(&["v1"], plural)
+                .in_namespace(namespace)
+                .path_of(name)
+        };
 
         // If the admin port was addressed directly, this uses the current context, as kubectl does.
         let connect = || ClusterClient::connect(&target.cluster);
@@ -47,21 +51,34 @@ impl<'a> SerialList<'a> {
                     .context("the gateway runs on another machine or in a container: run the command there")?;
                 Place::StateDir(folder)
             }
-            Some(RequestPlace::Secret) => Place::Annotation(connect()?, path("secrets", namespace, name)),
-            Some(RequestPlace::ConfigMap(namespace, name)) => Place::Setting(connect()?, path("configmaps", namespace, name)),
+            Some(RequestPlace::Secret) => {
+                Place::Annotation(connect()?, path("secrets", namespace, name))
+            }
+            Some(RequestPlace::ConfigMap(namespace, name)) => {
+                Place::Setting(connect()?, path("configmaps", namespace, name))
+            }
             Some(RequestPlace::StateDir(_)) | None => bail!(
                 "the gateway has no ConfigMap or state directory that the command can write: set {}: \"{}\"",
                 decision.setting(),
                 request.serials.join(",")
             ),
         };
-        Ok(Self { decision, source: ObjectName::of_stored(namespace, name), place })
+        Ok(Self {
+            decision,
+            source: ObjectName::of_stored(namespace, name),
+            place,
+        })
     }
 
     /// Adds `serials` to the list, and returns what it was before.
     pub fn add(&self, serials: &[String]) -> anyhow::Result<Option<String>> {
         let earlier = self.read()?;
-        let mut all = Vec::from_iter(earlier.iter().flat_map(|text| text.split(',')).map(str::trim));
+        let mut all = Vec::from_iter(
+            earlier
+                .iter()
+                .flat_map(|text| text.split(','))
+                .map(str::trim),
+        );
         all.retain(|known| !known.is_empty() && !serials.iter().any(|new| new == known));
         all.extend(serials.iter().map(String::as_str));
         self.write(Some(all.join(",")))?;
@@ -69,12 +86,22 @@ impl<'a> SerialList<'a> {
     }
 
     fn read(&self) -> anyhow::Result<Option<String>> {
-        let get = |cluster: &ClusterClient, path: &str| anyhow::Ok(serde_json::from_slice::<Value>(&cluster.run(cluster.api.get(path))?)?);
+        let get = |cluster: &ClusterClient, path: &str| {
+            anyhow::Ok(serde_json::from_slice::<Value>(
+                &cluster.run(cluster.api.get(path))?,
+            )?)
+        };
         let text = |value: &Value| value.as_str().map(String::from);
         Ok(match &self.place {
-            Place::StateDir(folder) => read_file(folder)?.serials(self.decision, &self.source).map(String::from),
-            Place::Annotation(cluster, path) => text(&get(cluster, path)?["metadata"]["annotations"][self.decision.annotation()]),
-            Place::Setting(cluster, path) => text(&get(cluster, path)?["data"][self.decision.setting()]),
+            Place::StateDir(folder) => read_file(folder)?
+                .serials(self.decision, &self.source)
+                .map(String::from),
+            Place::Annotation(cluster, path) => {
+                text(&get(cluster, path)?["metadata"]["annotations"][self.decision.annotation()])
+            }
+            Place::Setting(cluster, path) => {
+                text(&get(cluster, path)?["data"][self.decision.setting()])
+            }
         })
     }
 
@@ -85,11 +112,24 @@ impl<'a> SerialList<'a> {
                 all.set(self.decision, &self.source, serials);
                 return write_file(folder, &all).with_context(|| advice("write", folder));
             }
-            Place::Annotation(cluster, path) => (cluster, path, json!({ "metadata": { "annotations": { self.decision.annotation(): serials } } })),
-            Place::Setting(cluster, path) => (cluster, path, json!({ "data": { self.decision.setting(): serials } })),
+            Place::Annotation(cluster, path) => (
+                cluster,
+                path,
+                json!({ "metadata": { "annotations": { self.decision.annotation(): serials } } }),
+            ),
+            Place::Setting(cluster, path) => (
+                cluster,
+                path,
+                json!({ "data": { self.decision.setting(): serials } }),
+            ),
         };
         let media_type = "application/merge-patch+json";
-        cluster.run(cluster.api.write(Method::PATCH, path, media_type, patch.to_string().into()))?;
+        cluster.run(cluster.api.write(
+            Method::PATCH,
+            path,
+            media_type,
+            patch.to_string().into(),
+        ))?;
         Ok(())
     }
 }
@@ -112,5 +152,8 @@ fn write_file(folder: &Path, all: &Decisions) -> anyhow::Result<()> {
 }
 
 fn advice(verb: &str, folder: &Path) -> String {
-    format!("cannot {verb} {}, which may require sudo", folder.join(FILE).display())
+    format!(
+        "cannot {verb} {}, which may require sudo",
+        folder.join(FILE).display()
+    )
 }

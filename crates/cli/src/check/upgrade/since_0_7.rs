@@ -89,6 +89,15 @@ pub(super) fn of_challenge_path(host: &HostConfig, route: &Route) -> Option<&'st
     )
 }
 
+/// In version 0.7, any CRL made each CA of the bundle need one.
+pub(super) fn of_revocation_lists(host: &HostConfig) -> Option<&'static str> {
+    let check = host.client_auth.as_deref()?.check()?;
+    check.authorities.has_optional_lists().then_some(
+        "the clients of a CA that has no CRL are now admitted. To require a CRL from each CA, put \
+         the lists into ca.crl",
+    )
+}
+
 /// Version 0.7 sent neither `X-Forwarded-Uri` nor `X-Forwarded-Method` to an `auth-url`.
 pub(super) fn of_forward_auth(settings: &Settings, policy: &RoutePolicy) -> Option<&'static str> {
     (policy.authentication.service()?.cache.is_none() && !settings.is_nginx()).then_some(

@@ -80,7 +80,10 @@ impl RenewalGate<'_> {
         let annotation = self.annotation(secret, decision.annotation());
         let command = self.store.decisions().serials(decision, secret);
         let lists = annotation.into_iter().chain(command);
-        lists.flat_map(Serial::parse_each).flatten().chain(setting.iter().cloned())
+        lists
+            .flat_map(Serial::parse_each)
+            .flatten()
+            .chain(setting.iter().cloned())
     }
 
     /// Returns whether the operator has accepted the current certificate in `secret`.

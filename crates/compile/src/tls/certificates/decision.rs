@@ -603,7 +603,8 @@ impl<'a, 'g> Decider<'a, 'g> {
 
             // Deleting a Secret withdraws its key, unless it returns with a doubtful certificate.
             let has_warning = self.warnings.iter().any(|(_, previous, next)| {
-                previous.certificate.pair.digest == old.certificate.pair.digest && is_among(served, next)
+                previous.certificate.pair.digest == old.certificate.pair.digest
+                    && is_among(served, next)
             });
             if has_warning || !self.history.had_deletion {
                 self.gate.remember_key(old, served, has_warning);

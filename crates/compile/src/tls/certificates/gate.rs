@@ -39,8 +39,7 @@ pub struct RenewalGate<'a> {
     /// The leaf certificates that this compile has replaced, for [`super::EarlierLeaves`].
     pub(super) replaced: RefCell<Vec<(String, Fingerprint)>>,
     /// The certificates that this compile has renewed, by Secret and age.
-    pub(super) renewed:
-        RefCell<BTreeMap<(ObjectName, Timestamp, Fingerprint), Predecessor>>,
+    pub(super) renewed: RefCell<BTreeMap<(ObjectName, Timestamp, Fingerprint), Predecessor>>,
     /// All hosts with routes. Listing them is linear in their number, so it is done on demand.
     routed: OnceCell<BTreeSet<HostPattern>>,
     /// The certificates that hold back a replacement, by their Secret. Also listed on demand.

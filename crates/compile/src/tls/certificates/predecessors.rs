@@ -49,7 +49,8 @@ impl Predecessor {
 
     fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.certificate, &other.certificate)
-            && (self.until, self.has_warning, self.grace_end) == (other.until, other.has_warning, other.grace_end)
+            && (self.until, self.has_warning, self.grace_end)
+                == (other.until, other.has_warning, other.grace_end)
     }
 }
 
@@ -141,7 +142,10 @@ impl Predecessors {
 
     fn prune(&mut self, gate: &RenewalGate<'_>, secret: &ObjectName) {
         let all = self.of(secret).iter();
-        self.set(secret, all.filter_map(|old| gate.if_it_may_return(old)).collect());
+        self.set(
+            secret,
+            all.filter_map(|old| gate.if_it_may_return(old)).collect(),
+        );
     }
 }
 
@@ -149,12 +153,19 @@ impl RenewalGate<'_> {
     /// Returns the predecessors of the certificate in `secret` that can be served again, oldest
     /// first.
     pub(super) fn predecessors_in(&self, secret: &ObjectName) -> impl Iterator<Item = Predecessor> {
-        let all = self.previous.map_or(&[][..], |it| it.predecessors.of(secret));
+        let all = self
+            .previous
+            .map_or(&[][..], |it| it.predecessors.of(secret));
         all.iter().filter_map(|old| self.if_it_may_return(old))
     }
 
     /// Remembers `old` if one of the `served` certificates is its renewal.
-    pub(super) fn remember_key(&self, old: &CertificateBinding, served: &[CertificateBinding], has_warning: bool) {
+    pub(super) fn remember_key(
+        &self,
+        old: &CertificateBinding,
+        served: &[CertificateBinding],
+        has_warning: bool,
+    ) {
         let ServedCertificate { pair, secret, .. } = &*old.certificate;
         let is_renewal = |new: &CertificateBinding| {
             new.certificate.secret == *secret
@@ -181,17 +192,30 @@ impl RenewalGate<'_> {
 
     /// Returns the warning for a certificate whose Secret had a renewal with a warning. It is needed
     /// after a second renewal, and by a new replica, which has seen neither.
-    pub(crate) fn warning_from_predecessor(&self, current: &ServedCertificate) -> Option<RenewalWarning> {
-        let old = self.predecessors_in(current.secret.as_ref()?).find(|old| old.has_warning)?;
+    pub(crate) fn warning_from_predecessor(
+        &self,
+        current: &ServedCertificate,
+    ) -> Option<RenewalWarning> {
+        let old = self
+            .predecessors_in(current.secret.as_ref()?)
+            .find(|old| old.has_warning)?;
         let before = &old.certificate.pair;
         let flaw = Flaw::between(&before.lineage, &current.pair.lineage)?;
-        Some(RenewalWarning { until: old.until, ..RenewalWarning::new(flaw, before, &current.pair, self.now) })
+        Some(RenewalWarning {
+            until: old.until,
+            ..RenewalWarning::new(flaw, before, &current.pair, self.now)
+        })
     }
 
     /// Returns `old` with the current state of its Secret, or `None` if it must be forgotten.
     /// Accepting the successor gives up the way back.
     fn if_it_may_return(&self, old: &Predecessor) -> Option<Predecessor> {
-        let ServedCertificate { pair, secret, secret_created, .. } = &*old.certificate;
+        let ServedCertificate {
+            pair,
+            secret,
+            secret_created,
+            ..
+        } = &*old.certificate;
         let name = secret.as_ref()?;
         let binding = CertificateBinding::new(old.certificate.clone(), None);
         if old.end() <= self.now

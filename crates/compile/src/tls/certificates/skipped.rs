@@ -110,7 +110,9 @@ impl RenewalGate<'_> {
             SkipReason::Waiting(_) => None,
             // A fallback is the certificate of the wildcard or the default one, and is reported
             // under its own name.
-            SkipReason::Shadowed(_) | SkipReason::Outranked if matches!(skipped.source.kind, CandidateKind::Fallback) => {
+            SkipReason::Shadowed(_) | SkipReason::Outranked
+                if matches!(skipped.source.kind, CandidateKind::Fallback) =>
+            {
                 None
             }
             SkipReason::Outranked => {

@@ -11,7 +11,11 @@ use super::gate::RenewalGate;
 impl RenewalGate<'_> {
     /// Reports an annotation on the Secret of `served` that rejects nothing. That is normal after a
     /// good renewal has ended an undo, so it is only a warning while an undo may be needed.
-    pub(crate) fn unmatched_annotation(&self, served: &ServedCertificate, has_warning: bool) -> Option<Finding> {
+    pub(crate) fn unmatched_annotation(
+        &self,
+        served: &ServedCertificate,
+        has_warning: bool,
+    ) -> Option<Finding> {
         let secret = served.secret.as_ref()?;
         let text = self.annotation(secret, Decision::Reject.annotation())?;
         let listed = Vec::from_iter(Serial::parse_each(text).flatten());
@@ -24,7 +28,11 @@ impl RenewalGate<'_> {
              correct or remove the annotation",
             served.pair.serial
         );
-        Some(Finding::new(severity(has_warning), Reason::RejectionUnmatched, message))
+        Some(Finding::new(
+            severity(has_warning),
+            Reason::RejectionUnmatched,
+            message,
+        ))
     }
 
     /// Reports a `reject-certificates` setting that rejects none of the certificates `in_use`.
@@ -42,12 +50,23 @@ impl RenewalGate<'_> {
             return None;
         }
 
-        let message = "no certificate has one of these serial numbers: correct or remove the setting";
+        let message =
+            "no certificate has one of these serial numbers: correct or remove the setting";
         let setting = Decision::Reject.setting();
-        Some(Diagnostic::general(severity(has_warning), setting, Reason::RejectionUnmatched, message))
+        Some(Diagnostic::general(
+            severity(has_warning),
+            setting,
+            Reason::RejectionUnmatched,
+            message,
+        ))
     }
 
-    fn rejects_version_of(&self, used: &ServedCertificate, secret: &ObjectName, listed: &[Serial]) -> bool {
+    fn rejects_version_of(
+        &self,
+        used: &ServedCertificate,
+        secret: &ObjectName,
+        listed: &[Serial],
+    ) -> bool {
         // An undo is in effect, perhaps against a later renewal from the rejected root.
         let current = self.store.secret(secret).and_then(|it| it.key_pair());
         let is_held = current.is_some_and(|it| it.digest != used.pair.digest);
@@ -58,5 +77,9 @@ impl RenewalGate<'_> {
 }
 
 fn severity(has_warning: bool) -> Severity {
-    if has_warning { Severity::Warning } else { Severity::Info }
+    if has_warning {
+        Severity::Warning
+    } else {
+        Severity::Info
+    }
 }

@@ -86,7 +86,8 @@ impl RenewalGate<'_> {
         // verifies the predecessor. It is often a leftover, which says nothing against a chain that
         // has its own root.
         let is_within_ca = |pair| self.against_ca(secret, pair) == Some(Ok(()));
-        let has_own_root = next.lineage.is_complete && next.lineage.origin != IssuerKind::SelfSigned;
+        let has_own_root =
+            next.lineage.is_complete && next.lineage.origin != IssuerKind::SelfSigned;
         let leaves_ca = !has_own_root && !is_within_ca(next) && is_within_ca(previous);
 
         // `is_rollback` means that `next` undoes a change that caused a warning, so it returns to a

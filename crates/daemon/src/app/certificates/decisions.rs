@@ -20,7 +20,10 @@ pub(crate) struct DecisionFile {
 
 impl Default for DecisionFile {
     fn default() -> Self {
-        Self { timer: Timer::every(INTERVAL), is_unreadable: false }
+        Self {
+            timer: Timer::every(INTERVAL),
+            is_unreadable: false,
+        }
     }
 }
 
@@ -28,7 +31,10 @@ impl DecisionFile {
     /// Passes the decisions to `store`, and returns whether they have changed. While the file cannot
     /// be read, the known ones stay.
     pub fn read(&mut self, settings: &Settings, store: &mut Store) -> bool {
-        let (SourceKind::Directory, Ok(folder)) = (settings.source, state_files::folder(settings.state_dir.as_deref())) else {
+        let (SourceKind::Directory, Ok(folder)) = (
+            settings.source,
+            state_files::folder(settings.state_dir.as_deref()),
+        ) else {
             return false;
         };
 

@@ -426,7 +426,11 @@ impl GateState {
                 state.restore(saved, &mut restored);
             }
             state.restore_memory(file.memory);
-            state.predecessors = file.predecessors.iter().filter_map(SavedPredecessor::parse).collect();
+            state.predecessors = file
+                .predecessors
+                .iter()
+                .filter_map(SavedPredecessor::parse)
+                .collect();
             state.is_from_file = true;
         }
         state

@@ -47,7 +47,12 @@ impl PredecessorRecord {
             secret_created: self.secret_created,
             ..ServedCertificate::new(Arc::new(pair), Some(ObjectName::of_stored(namespace, name)))
         };
-        Some(Predecessor { certificate: certificate.into(), until: self.until, has_warning: self.has_warning, grace_end: None })
+        Some(Predecessor {
+            certificate: certificate.into(),
+            until: self.until,
+            has_warning: self.has_warning,
+            grace_end: None,
+        })
     }
 }
 
@@ -59,7 +64,10 @@ impl SavedPredecessor {
 
 pub(crate) fn save<'a>(all: impl IntoIterator<Item = &'a Predecessor>) -> Vec<SavedPredecessor> {
     let saved = |old: &Predecessor| {
-        Some(SavedPredecessor { record: PredecessorRecord::of(old)?, pem: old.certificate.pair.to_pem().into() })
+        Some(SavedPredecessor {
+            record: PredecessorRecord::of(old)?,
+            pem: old.certificate.pair.to_pem().into(),
+        })
     };
     all.into_iter().filter_map(saved).collect()
 }

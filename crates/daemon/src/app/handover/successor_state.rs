@@ -148,7 +148,9 @@ impl SuccessorState {
         if let Some(list) = entry.list {
             self.lists.restore(list);
         }
-        self.gate.predecessors.extend(entry.predecessor.and_then(|it| it.parse()));
+        self.gate
+            .predecessors
+            .extend(entry.predecessor.and_then(|it| it.parse()));
         self.is_new_replica |= entry.is_new_replica;
 
         let certificate = entry.gateway.unwrap_or(entry.certificate);

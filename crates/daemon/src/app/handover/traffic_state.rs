@@ -92,7 +92,8 @@ impl Control {
             predecessors: Vec::new(),
         };
         if self.has_successor() {
-            traffic_state.predecessors = predecessors::save(self.config.compiled.predecessors.iter());
+            traffic_state.predecessors =
+                predecessors::save(self.config.compiled.predecessors.iter());
         }
 
         let written = serde_json::to_vec(&traffic_state)
@@ -136,7 +137,11 @@ impl Control {
         let monitor = &self.reporting.admin.monitor;
         monitor.restore_state(saved.monitor.unwrap_or_default());
         self.config.auditor.removed.restore(saved.lost_guards);
-        for old in saved.predecessors.iter().filter_map(SavedPredecessor::parse) {
+        for old in saved
+            .predecessors
+            .iter()
+            .filter_map(SavedPredecessor::parse)
+        {
             predecessors::restore(old, &mut self.config.compiled, &mut self.config.store);
         }
 

@@ -107,7 +107,10 @@ fn nothing_is_ordered_while_the_secret_that_may_cover_a_host_is_missing() {
     let (ingress, none) = (wildcard.tls("corp").yaml(), "# no Ingress\n");
     for (setting, manifest) in [
         ("default-ssl-certificate: default/corp", none),
-        ("default-ssl-certificate: default/corp\nacme-spare: true", none),
+        (
+            "default-ssl-certificate: default/corp\nacme-spare: true",
+            none,
+        ),
         ("", &ingress),
         ("acme-spare: true", &ingress),
     ] {
@@ -156,11 +159,11 @@ fn nothing_is_ordered_while_a_file_that_may_cover_a_host_is_unusable() {
         &[("site.pem", "")],
     ];
 
-    for files in cases {
+    for (files, spare) in cases.into_iter().zip([false, true].into_iter().cycle()) {
         let ca = ScriptedCa::start();
         let mut setup = PublicCa::new()
             .scripted(&ca)
-            .setting("acme-spare: true")
+            .setting(&format!("acme-spare: {spare}"))
             .manifest("kind: Sites\nsites: {site.example: 1}");
         for (path, text) in files {
             setup = setup.named(path, text);

@@ -6,7 +6,9 @@ use portcullis_certs::keys::{IssuerKind, KeyPairAlgorithm};
 use portcullis_certs::map::{CertificateBinding, Hold};
 use portcullis_tls::path::PeerRole;
 
-use super::{AdmittedCertificate, SkippedCertificate, is_among, Decider, SkipReason, key_algorithm};
+use super::{
+    AdmittedCertificate, Decider, SkipReason, SkippedCertificate, is_among, key_algorithm,
+};
 use crate::tls::certificates::configured::{CandidateKind, CandidateSource, ConfiguredCertificate};
 use crate::tls::certificates::verdict::{CertificateChange, GateVerdict, KeyTypeChange};
 use crate::tls::certificates::verification::ChangeCause;
@@ -75,12 +77,29 @@ impl<'a> Decider<'a, '_> {
     }
 
     /// Records the candidates that no client gets in spite of their preferred key type.
-    pub(super) fn report_outranked(&mut self, admitted: &[AdmittedCertificate<'a>], served: &[CertificateBinding]) {
+    pub(super) fn report_outranked(
+        &mut self,
+        admitted: &[AdmittedCertificate<'a>],
+        served: &[CertificateBinding],
+    ) {
         let [first, others @ ..] = served else { return };
-        for AdmittedCertificate { source, candidate, binding } in admitted {
-            if !source.keeps_order() && is_among(others, binding) && key_algorithm(binding) < key_algorithm(first) {
+        for AdmittedCertificate {
+            source,
+            candidate,
+            binding,
+        } in admitted
+        {
+            if !source.keeps_order()
+                && is_among(others, binding)
+                && key_algorithm(binding) < key_algorithm(first)
+            {
                 let reason = SkipReason::Outranked;
-                self.decision.skipped.push(SkippedCertificate { source, candidate, reason, kept: Vec::new() });
+                self.decision.skipped.push(SkippedCertificate {
+                    source,
+                    candidate,
+                    reason,
+                    kept: Vec::new(),
+                });
             }
         }
     }
@@ -226,7 +245,12 @@ impl CandidateSource<'_> {
 
     /// Returns whether a client that supports both key types gets the candidate instead of `old`.
     /// `ranks_first` is the answer for a source that is sorted.
-    fn prefers(&self, candidate: &ConfiguredCertificate, old: &CertificateBinding, ranks_first: bool) -> bool {
+    fn prefers(
+        &self,
+        candidate: &ConfiguredCertificate,
+        old: &CertificateBinding,
+        ranks_first: bool,
+    ) -> bool {
         if !self.keeps_order() {
             return ranks_first;
         }

@@ -248,7 +248,9 @@ impl ClusterStorage {
                 }
                 FallbackEntry::Predecessor { record, .. } => {
                     let old = record.with_key(&pem);
-                    if let Some(old) = old.filter(|it| !state.is_revoked(&it.certificate.pair.fingerprint)) {
+                    if let Some(old) =
+                        old.filter(|it| !state.is_revoked(&it.certificate.pair.fingerprint))
+                    {
                         predecessors::restore(old, &mut config.compiled, &mut config.store);
                     }
                 }

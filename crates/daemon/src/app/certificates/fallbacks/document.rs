@@ -240,7 +240,8 @@ struct NamespaceUsage {
 /// Removes entries until the rest fits into a Secret. Predecessors only get the room that is left,
 /// because no client needs them yet.
 pub(super) fn fit(entries: &mut FallbackEntries) {
-    let is_predecessor = |entry: &FallbackEntry, _: &mut _| matches!(entry, FallbackEntry::Predecessor { .. });
+    let is_predecessor =
+        |entry: &FallbackEntry, _: &mut _| matches!(entry, FallbackEntry::Predecessor { .. });
     let mut predecessors = FallbackEntries::from_iter(entries.extract_if(.., is_predecessor));
     let used = fit_into(entries, MAX_BYTES);
     fit_into(&mut predecessors, MAX_BYTES - used);
