@@ -451,6 +451,10 @@ impl Store {
             .filter_map(|name| self.pods.get(name))
     }
 
+    pub fn secrets(&self) -> impl Iterator<Item = &Arc<Secret>> {
+        self.secrets.values()
+    }
+
     pub fn pod(&self, name: &ObjectName) -> Option<&Arc<Pod>> {
         self.pods.get(name)
     }

@@ -235,8 +235,7 @@ fn messages_and_fixes_refer_to_the_certificate_file() {
     eventually("the hold", || !repair().is_null());
     assert_eq!(
         repair()["text"],
-        "Without --state-dir, the previous certificate is lost when the gateway stops. \
-         Replace the certificate and key files; no restart is needed. To check the names, issuer \
+        "Replace the certificate and key files; no restart is needed. To check the names, issuer \
          and dates"
     );
     let code = repair()["code"].to_string();

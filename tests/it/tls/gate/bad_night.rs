@@ -6,6 +6,7 @@ use std::fs;
 use fastrand::Rng;
 use portcullis_base::clock::now;
 use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::client::Client;
 use portcullis_testing::eventually;
 
 use super::histories::seeds;
@@ -105,7 +106,8 @@ fn survive(reflexes: &[Reflex]) {
         // A few clients accept anything, as a probe does.
         for (source, pair) in SOURCES.iter().zip(&current) {
             eventually("the latest renewal", || {
-                *gateway.tls_client(&source.host()).wire.certificate() == *leaf_of(pair)
+                let client = Client::try_tls(gateway.https, Some(&source.host()), &[]);
+                client.is_ok_and(|client| *client.wire.certificate() == *leaf_of(pair))
             });
         }
     }

@@ -75,13 +75,12 @@ fn a_wrong_backend_is_named_but_not_the_refusals_that_an_edit_asks_for() {
         After::Close,
     );
     let [right_port, wrong_port] = [&right, &wrong].map(|it| it.address().port());
-    let sites =
-        |a: &str, b: &str| format!("kind: Sites\nsites:\n  http://{A}: {a}\n  http://{B}: {b}\n");
+    let sites = |a: &str, b: &str| format!("kind: Sites\nsites:\n  {A}: {a}\n  {B}: {b}\n");
     let first = right_port.to_string();
     let gateway = Setup::new()
         .named("sites.yaml", &sites(&first, &first))
         .start();
-    let statuses = || [A, B].map(|host| gateway.client().get(host, "/").status);
+    let statuses = || [A, B].map(|host| gateway.tls_client(host).get(host, "/").status);
     visit(&gateway, || assert_eq!(statuses(), [200; 2]));
 
     let closed = format!("{{to: {wrong_port}, allowlist-source-range: 10.0.0.0/8}}");

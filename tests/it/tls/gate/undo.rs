@@ -90,6 +90,7 @@ fn the_setting_brings_back_each_predecessor_and_holds_it() {
             verified(&gateway, &new.root.pem(), &source.host())
         });
     }
+    gateway.apply("accept-certificates: [0b]");
     eventually("the keys are deleted", || !has_keys(&gateway));
 }
 
@@ -148,7 +149,9 @@ fn rejecting_one_renewal_of_the_same_ca_holds_no_other() {
 
     write(&gateway, &third, &format!("{REJECT}: '02'"));
     until_serves(&gateway, &pki, &third, "the next renewal");
-    eventually("no problem", || gateway.reasons().is_empty());
+    eventually("only the leftover annotation", || {
+        gateway.reasons() == ["RejectionUnmatched"]
+    });
 }
 
 #[test]

@@ -200,7 +200,8 @@ impl RenewalGate<'_> {
             .predecessors_in(current.secret.as_ref()?)
             .find(|old| old.has_warning)?;
         let before = &old.certificate.pair;
-        let flaw = Flaw::between(&before.lineage, &current.pair.lineage)?;
+        let flaw = Flaw::between(&before.lineage, &current.pair.lineage)
+            .filter(|_| !self.is_for_cdn(&current.pair))?;
         Some(RenewalWarning {
             until: old.until,
             ..RenewalWarning::new(flaw, before, &current.pair, self.now)

@@ -2,6 +2,7 @@
 
 use portcullis_base::diagnostics::{Diagnostic, Finding, Reason, Severity};
 use portcullis_base::names::object::ObjectName;
+use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::ServedCertificate;
 use portcullis_settings::serial::Serial;
 use portcullis_store::decisions::Decision;
@@ -46,7 +47,11 @@ impl RenewalGate<'_> {
             let mut secret = used.secret.iter();
             secret.any(|secret| self.rejects_version_of(used, secret, listed))
         };
-        if listed.is_empty() || in_use.any(is_matched) {
+
+        // A rejected certificate is out of use if a wildcard stands in for it.
+        let mut stored = self.store.secrets().filter_map(|secret| secret.key_pair());
+        if listed.is_empty() || in_use.any(is_matched) || stored.any(|pair| is_listed(pair, listed))
+        {
             return None;
         }
 
@@ -71,9 +76,12 @@ impl RenewalGate<'_> {
         let current = self.store.secret(secret).and_then(|it| it.key_pair());
         let is_held = current.is_some_and(|it| it.digest != used.pair.digest);
 
-        let serial = Serial::parse(&used.pair.serial);
-        is_held || serial.is_some_and(|serial| listed.iter().any(|it| it.stands_for(&serial)))
+        is_held || is_listed(&used.pair, listed)
     }
+}
+
+fn is_listed(pair: &KeyPair, listed: &[Serial]) -> bool {
+    Serial::parse(&pair.serial).is_some_and(|serial| listed.iter().any(|it| it.stands_for(&serial)))
 }
 
 fn severity(has_warning: bool) -> Severity {
