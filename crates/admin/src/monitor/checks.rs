@@ -40,7 +40,7 @@ const CLOSED_CONNECTION: &str = "Closed connection";
 /// Checks hosts against one configuration at one point in time. Each submodule adds the checks for
 /// one topic.
 pub struct HostChecks<'a> {
-    configuration: &'a Configuration,
+    pub(super) configuration: &'a Configuration,
     repairs: Repairs<'a>,
     prober: Prober,
     now: Timestamp,

@@ -17,7 +17,7 @@ use smallvec::SmallVec;
 
 use super::affected::Affected;
 use super::checks::certificates::TlsState;
-use super::checks::lost_successes::RiskyChange;
+use super::checks::lost_successes::{RiskyChange, servers_of};
 use super::checks::{HostChecks, NO_RESPONSE};
 use super::configuration::Configuration;
 use super::history::TrafficHistory;
@@ -25,6 +25,7 @@ use super::hosts::{ServedHost, ServedRoute, intended_hosts};
 use super::problem::{ServingProblem, ServingState};
 use super::relays::{RelayedPort, relays};
 use super::rotations::{Rotations, id};
+use super::series::TrafficSample;
 use super::series::{STEP, TrafficSeries};
 
 /// When each current cause was first seen with its current effect.
@@ -60,6 +61,8 @@ pub struct HostVerdict {
     /// One problem per cause, worst first. Equal problems are shared between hosts.
     pub problems: Box<[Arc<ServingProblem>]>,
     pub(super) change: Option<Arc<RiskyChange>>,
+    /// Changes with the endpoints of the host's backends.
+    pub(super) servers: u64,
     /// Until this time, traffic errors are attributed to a known problem.
     explained_until: Timestamp,
     /// Until this time, only a new configuration, a failing endpoint, a DNS outage or traffic
@@ -349,7 +352,13 @@ fn evaluate_host(
     problems.extend(checks.check_requests(&host));
     checks.blame_clock(&mut problems);
 
-    let change = previous.and_then(|it| RiskyChange::last(it, &host, &presented, now));
+    // A host without traffic has no successes to lose.
+    let servers = servers_of(&host, &checks.configuration.snapshot);
+    let change = previous.and_then(|it| RiskyChange::last(it, &host, &presented, servers, now));
+    let change = change.filter(|_| {
+        history.of(&host.pattern).is_some()
+            || history.since_last_sample(&host) != TrafficSample::default()
+    });
     let is_explained = |it: &ServingProblem| {
         it.state == ServingState::Fails || it.reason == Reason::CertificateRejected
     };
@@ -398,6 +407,7 @@ fn evaluate_host(
         presented,
         problems: pool.intern(problems),
         change,
+        servers,
         explained_until,
         steady_until,
     }

@@ -62,6 +62,14 @@ impl TrafficHistory {
         self.hosts.get(host)?.series.as_ref()
     }
 
+    /// Returns the host's traffic in the step that has not ended yet.
+    pub fn since_last_sample(&self, host: &ServedHost) -> TrafficSample {
+        let known = self.hosts.get(&host.pattern);
+        let mut totals = known.map(|it| it.totals).unwrap_or_default();
+        let requests = totals.advance(Totals::of(host.counters()));
+        TrafficSample::new(&requests, known.map(|it| it.handshakes).unwrap_or_default())
+    }
+
     pub fn of_certificate(
         &self,
         host: &HostPattern,

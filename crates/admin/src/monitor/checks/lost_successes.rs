@@ -3,11 +3,14 @@
 //! Other checks count 5xx responses and alerts. A wrong client CA, a wrong backend, and clients that
 //! reject a certificate silently cause neither.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{ObjectRef, Reason};
 use portcullis_certs::map::ServedCertificate;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::backends::clusters::Endpoint;
 use portcullis_snapshot::tls::client_auth::ClientAuth;
 use portcullis_telemetry::reasons::{HostErrorCause, Reason as Refusal};
 
@@ -46,6 +49,7 @@ impl RiskyChange {
         previous: &HostVerdict,
         host: &ServedHost,
         presented: &[Arc<ServedCertificate>],
+        servers: u64,
         now: Timestamp,
     ) -> Option<Arc<Self>> {
         let is_new =
@@ -57,8 +61,11 @@ impl RiskyChange {
             )
         } else if let Some(new) = presented.iter().find(is_new) {
             (Changed::Certificate(new.clone()), secret_of(new))
-        } else if let Some(route) = redirected_route(&previous.host, host) {
-            (Changed::Backends, Some(route.owner()))
+        } else if servers != previous.servers && has_same_rules(&previous.host, host) {
+            (
+                Changed::Backends,
+                host.routes.first().map(ServedRoute::owner),
+            )
         } else {
             // Any other edit of the routes, such as a new password, may ask for the refusals.
             let routes = |host: &ServedHost| {
@@ -84,20 +91,29 @@ fn has_other_client_cas(old: &ServedHost, new: &ServedHost) -> bool {
         .is_some_and(|(old, new)| !old.authorities.is_same(&new.authorities))
 }
 
-/// Returns a route that has got another backend, if nothing else has changed.
-fn redirected_route<'a>(old: &ServedHost, new: &'a ServedHost) -> Option<&'a ServedRoute> {
-    let mut pairs = old.routes.iter().zip(&new.routes);
-    let (_, moved) = pairs.clone().find(|(old, new)| {
-        old.backend()
-            .zip(new.backend())
-            .is_some_and(|(old, new)| old != new)
-    })?;
+/// Returns a digest of the endpoints of all the host's backends.
+pub fn servers_of(host: &ServedHost, snapshot: &Snapshot) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    for cluster in host
+        .routes
+        .iter()
+        .filter_map(|route| snapshot.clusters.get(route.backend()?))
+    {
+        cluster
+            .endpoints
+            .iter()
+            .for_each(|endpoint| Endpoint::hash(endpoint, &mut hasher));
+    }
+    hasher.finish()
+}
 
-    let has_same_guards = |(old, new): (&ServedRoute, &ServedRoute)| {
+/// Returns whether the paths are the same, and have no new guard.
+fn has_same_rules(old: &ServedHost, new: &ServedHost) -> bool {
+    let is_same = |(old, new): (&ServedRoute, &ServedRoute)| {
         old.route.path == new.route.path
             && new.route.guards().all(|guard| old.route.has_guard(guard))
     };
-    (old.routes.len() == new.routes.len() && pairs.all(has_same_guards)).then_some(moved)
+    old.routes.len() == new.routes.len() && old.routes.iter().zip(&new.routes).all(is_same)
 }
 
 fn reported(verdict: &HostVerdict) -> Option<&Arc<ServingProblem>> {
@@ -115,14 +131,14 @@ impl HostChecks<'_> {
         previous: &HostVerdict,
         history: &TrafficHistory,
     ) -> Option<ServingProblem> {
-        let samples = history
-            .of(&host.pattern)
-            .map(|series| series.last::<SAMPLES>());
-        let samples = samples.as_ref().map_or(&[][..], |it| &it[..]);
+        let series = history.of(&host.pattern);
+        let mut samples = Vec::from_iter(series.into_iter().flat_map(|it| it.last::<SAMPLES>()));
+        samples.push(history.since_last_sample(host));
         let successes = |sample: &TrafficSample| u64::from(sample.classes[0].get());
 
-        // The sample that contains the change has successes from before it.
-        let later_steps = usize::try_from((history.end - change.at) / i64::from(STEP)).unwrap_or(0);
+        // The step that contains the change has successes from before it.
+        let later_steps = (history.end - change.at - 1).div_euclid(STEP.into()) + 1;
+        let later_steps = usize::try_from(later_steps).unwrap_or(0);
         let (before, after) = samples.split_at(samples.len().saturating_sub(later_steps));
         if after.iter().any(|sample| successes(sample) > 0) {
             return None;
@@ -162,7 +178,7 @@ impl HostChecks<'_> {
                 ServingState::Degraded
             },
             reason: Reason::SuccessesLost,
-            symptom: "No success since a change",
+            symptom: "No successful requests",
             object: change.object.clone(),
             message: format!(
                 "No request has succeeded since the host's {what} changed on {}, unlike in the \
