@@ -12,6 +12,7 @@ mod pod_certificates;
 mod rollout;
 mod takeover;
 mod waypoint;
+mod whole_mesh;
 
 use std::fs;
 use std::io::{BufRead, BufReader};

@@ -8,7 +8,6 @@ mod denials;
 mod evaluate;
 mod explain;
 mod input;
-mod istiod;
 mod origin;
 mod workload;
 pub(crate) mod ztunnel_log;

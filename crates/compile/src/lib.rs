@@ -184,7 +184,7 @@ impl Compiled {
             && changes.is_empty()
             && self.inherited.is_empty()
             && withdrawals::affected_subjects(changes, self).is_empty()
-            && !mesh::state::has_changes(changes, settings)
+            && !mesh::state::has_changes(changes, &self.snapshot)
             && !gateways::infrastructure::has_new_shared_service(changes, settings)
             && Arc::ptr_eq(settings, &self.snapshot.settings)
             && self.recheck_at().is_none_or(|at| at > now)

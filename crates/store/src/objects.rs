@@ -69,7 +69,7 @@ pub use ingress_class::IngressClass;
 pub use kinds::{DecodedDocument, Provenance, Unknown};
 pub use namespace::Namespace;
 pub use peer_authentication::{MtlsMode, PeerAuthentication};
-pub use pod::Pod;
+pub use pod::{Membership, Pod};
 pub use portcullis_base::document::Element;
 pub use portcullis_base::names::kind::Kind;
 pub use portcullis_base::names::object::{

@@ -24,7 +24,7 @@ fn expect(expected: &str, actual: impl Fn() -> String) {
 }
 
 /// Returns the start of the response, or the status of a refused tunnel.
-async fn send(port: u16, pair: &PemPair, service: &str, request: &str) -> Option<String> {
+pub async fn send(port: u16, pair: &PemPair, service: &str, request: &str) -> Option<String> {
     let mut proxy = NodeProxy::connect((Ipv4Addr::LOCALHOST, port).into(), Some(pair))
         .await
         .ok()?;

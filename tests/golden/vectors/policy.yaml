@@ -30,18 +30,18 @@
   policies: [{name: p, groups: [{rules: [{matches: [{}]}]}]}]
   connections: [A => DENY, anon => DENY]
 - id: Z08
-  about: an empty match never matches, so that this DENY is inert
+  about: an empty match stands for HTTP attributes, so that this DENY denies everything
   policies: [{name: p, action: DENY, groups: [{rules: [{matches: [{}]}]}]}]
-  connections: [A => allow, anon => allow]
+  connections: [A => DENY, anon => DENY]
 - id: Z09
   about: beside an empty match, the real one decides
   policies: [{name: p, groups: [{rules: [{matches: [{}, {namespaces: [{exact: app}]}]}]}]}]
   connections: [A => allow, B => DENY]
 - id: Z10
-  about: a rule that can match, ANDed with one that cannot, is inert
+  about: beside an empty match, the other rule of a DENY decides
   policies:
   - {name: p, action: DENY, groups: [{rules: [{matches: [{namespaces: [{exact: other}]}]}, {matches: [{}]}]}]}
-  connections: [B => allow]
+  connections: [B => DENY, A => allow]
 - id: Z11
   about: the static STRICT policy denies whoever has no identity
   policies:

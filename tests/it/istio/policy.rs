@@ -1,6 +1,5 @@
 //! `portcullis policy`: golden files, flags, output and exit codes.
 
-mod istiod;
 mod ztunnel_log;
 
 use std::fs;

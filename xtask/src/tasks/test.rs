@@ -155,7 +155,7 @@ pub fn thorough() -> Plan {
 }
 
 fn cluster() -> Plan {
-    Plan::requiring(&[OPENSSL, CURL, GO, NODE, FAKETIME])
+    Plan::requiring(&[OPENSSL, CURL, GO, IP, NODE, FAKETIME])
         .tools(&[HELM, PEBBLE, XDS_CLIENT])
         .then(cargo_test("--test cluster"))
 }

@@ -485,7 +485,7 @@ topics! {
         HboneCertificateMissing: "`hbone-port` is set without a certificate.", "Set `hbone-certificate`.";
         ImpossiblePrincipal: "A policy denies a principal that no client can have, so the gateway denies all that the rule could cover.",
             "Write `TRUST-DOMAIN/ns/NAMESPACE/sa/NAME`, with `*` only at its start or end.";
-        IngressBypassesWaypoint: "Ingresses can't use another implementation's waypoint, so their requests get 403.",
+        IngressBypassesWaypoint: "Ingresses can't use another implementation's waypoint, so their requests get 403, or bypass it with `ingress-nginx-behavior` or without `strict-guards`.",
             "Restrict them with annotations, then change the label.";
         InvalidAction: "A policy's action is unknown.", "Use `ALLOW`, `DENY`, `AUDIT` or `CUSTOM`.";
         InvalidAuthorization: "A compiled policy is invalid.", "Regenerate it; see [policies](policy.md).";
@@ -508,7 +508,7 @@ topics! {
         NoRules: "A `DENY` policy has no rules, so it has no effect.", "Add a rule, or remove it.";
         NotSentToNodes: "Sidecars, ServiceEntries and WorkloadEntries have no effect without istiod.",
             "Remove them, or keep istiod.";
-        NotTransportPolicy: "The policy applies only at a waypoint, and to its gateway's routes.", "To cover direct connections, use a selector.";
+        NotTransportPolicy: "The policy applies only at a waypoint, and to its gateway's routes.", "Allow connections to the pods [only from the waypoint](waypoint.md#setup).";
         Outranked: "An older PeerAuthentication applies to the same workloads.", "Merge them.";
         PodCertificatesUnavailable: "Pod certificates can't be signed.",
             "Fix the cause given in the message; see [pod certificates](pod-certificates.md).";

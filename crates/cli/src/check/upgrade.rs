@@ -53,7 +53,7 @@ pub(super) fn changes(examined: &OfflineGateway, diagnostics: &[Diagnostic]) -> 
             .chain(&host.guest_location_routes)
         {
             let mut messages = of_guards(snapshot, host, route);
-            messages.extend(of_mesh(snapshot, route));
+            messages.extend(since_0_7::of_mesh(examined, route));
             messages.extend(since_0_7::of_standby(snapshot, route));
             messages.extend(since_0_7::of_challenge_path(host, route));
             messages.extend(since_0_7::of_revocation_lists(host));
@@ -240,35 +240,6 @@ fn of_site(origins: &FileOrigins, host: &HostConfig, route: &Route) -> Option<&'
          response. Write \"\" for an option that it must not inherit, or allow all; in its snippet. \
          With a guard of its own, it needs its own satisfy: any",
     )
-}
-
-fn of_mesh(snapshot: &Snapshot, route: &Route) -> Vec<&'static str> {
-    let workloads = &snapshot.workloads;
-    let mut found = Vec::new();
-    for key in route.backends() {
-        let of_service = workloads.route_waypoint(&key.service);
-        if of_service.is_some_and(|it| !matches!(*it.waypoint, Waypoint::Other)) {
-            found.push(
-                "the policies of the Service's waypoint apply. To exempt routes, label the Service \
-                 with istio.io/ingress-use-waypoint=false",
-            );
-        }
-
-        let endpoints = snapshot
-            .clusters
-            .get(key)
-            .into_iter()
-            .flat_map(|it| it.endpoints.iter());
-        let mut pods =
-            endpoints.flat_map(|it| workloads.at(it.policy_address().ip(), &key.service.namespace));
-        if pods.any(|pod| pod.policies.reads_requests()) {
-            found.push(
-                "the backend's AuthorizationPolicies are enforced with their HTTP attributes, and \
-                 CUSTOM denies. Check their rules, or delete those that you do not want",
-            );
-        }
-    }
-    found
 }
 
 fn of_settings(snapshot: &Snapshot) -> Vec<Diagnostic> {

@@ -18,7 +18,6 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::input::{self, PodHandling, PolicyDocuments, read_text};
-use super::istiod::Istiod;
 use super::origin::PolicyOrigin;
 use super::workload::{DEFAULT_NAMESPACE, SelectedWorkload};
 use super::ztunnel_log::{LoggedDenial, LoggedReason};
@@ -71,10 +70,9 @@ pub(super) fn run(
     let _ = report(&documents, &compiled);
 
     let log = DenialLog::read(log)?;
-    let istiod = Istiod::new(&documents, &mesh, &compiled);
     let mut explanations = Vec::new();
     for (denial, count) in &log.denials {
-        explanations.push(explain(denial, *count, &documents, &compiled, &istiod));
+        explanations.push(explain(denial, *count, &documents, &compiled));
     }
 
     match output {
@@ -127,7 +125,6 @@ fn explain(
     count: usize,
     documents: &PolicyDocuments,
     compiled: &CompiledPolicies,
-    istiod: &Istiod<'_>,
 ) -> DenialExplanation {
     let mut explanation = DenialExplanation {
         pod: denial.pod.to_string(),
@@ -186,13 +183,6 @@ fn explain(
         let warning = "ztunnel had another reason, so its policies differed from the given ones";
         explanation.warnings.push(warning.to_owned());
     }
-
-    // The ztunnel that wrote the log may have been configured by istiod, which compiles some fields
-    // differently.
-    let difference = istiod
-        .workload(&workload)
-        .warning(&connection, decision.allowed);
-    explanation.warnings.extend(difference);
     explanation
 }
 

@@ -12,7 +12,6 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::input::read_text;
-use super::istiod::{Istiod, IstiodWorkload};
 use super::origin::PolicyOrigin;
 use super::workload::WorkloadArgs;
 use super::{PolicyInput, denials, print, print_json, report};
@@ -96,9 +95,8 @@ pub(super) fn run(args: EvaluateArgs, output: OutputFormat) -> anyhow::Result<Ex
         errln!("info: evaluated for {workload}, because --workload is not set");
     }
 
-    let istiod = Istiod::new(&documents, &mesh, &compiled).workload(&workload);
     if let Some(path) = &args.connections {
-        return evaluate_lines(&policies, &istiod, path);
+        return evaluate_lines(&policies, path);
     }
 
     let connection = ConnectionAttributes {
@@ -116,19 +114,19 @@ pub(super) fn run(args: EvaluateArgs, output: OutputFormat) -> anyhow::Result<Ex
     let origin = decision.policy.and_then(|policy| {
         PolicyOrigin::find_peer_authentication(policy, &compiled, &workload, connection.port)
     });
-    let warning = istiod.warning(&connection, decision.allowed);
 
     match output {
         OutputFormat::Text => print_decision(&policies, &connection, origin.as_ref())?,
         OutputFormat::Json => {
             let mut result = to_json(&policies, &connection);
             result["peer_authentication"] = json!(origin.map(|origin| origin.name));
+            let acceptance = decision.policy.and_then(|it| compiled.acceptances.get(it));
+            let warning = acceptance
+                .filter(|it| it.reason.is_some())
+                .map(|it| &it.message);
             result["warnings"] = json!(warning.as_slice());
             print_json(result, &documents, &compiled)?;
         }
-    }
-    if let Some(warning) = warning {
-        errln!("warning: {warning}");
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -174,11 +172,7 @@ fn print_decision(
 
 /// Prints one decision per line, in the order of the connections. Invalid lines are denied rather
 /// than skipped, so that the output stays aligned with the input.
-fn evaluate_lines(
-    policies: &WorkloadPolicies,
-    istiod: &IstiodWorkload,
-    path: &Path,
-) -> anyhow::Result<ExitCode> {
+fn evaluate_lines(policies: &WorkloadPolicies, path: &Path) -> anyhow::Result<ExitCode> {
     let text = read_text(path).with_context(|| format!("cannot read {}", path.display()))?;
     let mut out = EscapedText::default();
     let mut code = ExitCode::SUCCESS;
@@ -190,12 +184,8 @@ fn evaluate_lines(
     {
         match serde_json::from_str::<ConnectionLine>(line) {
             Ok(line) => {
-                let connection = line.connection();
-                let decision = policies.decide(&connection);
+                let decision = policies.decide(&line.connection());
                 out.append(&EscapedText::json_line(&decision)?);
-                if let Some(warning) = istiod.warning(&connection, decision.allowed) {
-                    errln!("warning: {}:{}: {warning}", path.display(), at + 1);
-                }
             }
             Err(error) => {
                 code = ExitCode::FAILURE;

@@ -169,22 +169,29 @@ fn describe_policy(policies: &CompiledPolicies, policy: &MeshPolicy) -> EscapedT
         out.line("    no connection");
     }
     for group in &policy.groups {
-        out.line(format!("    {}", describe_group(group)));
+        out.line(format!("    {}", describe_group(policy.action, group)));
     }
     out
 }
 
-fn describe_group(group: &MeshRuleGroup) -> String {
-    // A match without conditions never matches. It stands in for HTTP attributes.
-    let never = |rule: &MeshRule| {
-        !rule.matches.is_empty() && rule.matches.iter().all(|one| one.conditions.is_empty())
-    };
-    if group.rules.iter().any(never) {
+fn describe_group(action: MeshAction, group: &MeshRuleGroup) -> String {
+    // A match without conditions stands for HTTP attributes, which count against the client.
+    let is_for_http = |one: &MeshMatch| one.conditions.is_empty();
+    let never = |rule: &MeshRule| !rule.matches.is_empty() && rule.matches.iter().all(is_for_http);
+    if action == MeshAction::Allow && group.rules.iter().any(never) {
         return "no connection: a rule requires HTTP attributes, which transport policies do not \
                 support"
             .into();
     }
-    let rules: Vec<String> = group.rules.iter().map(describe_rule).collect();
+
+    let restricts =
+        |rule: &&MeshRule| action == MeshAction::Allow || !rule.matches.iter().any(is_for_http);
+    let rules: Vec<String> = group
+        .rules
+        .iter()
+        .filter(restricts)
+        .map(describe_rule)
+        .collect();
     if rules.is_empty() {
         "any connection".into()
     } else {

@@ -27,7 +27,7 @@ use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reaso
 use portcullis_snapshot::mesh::policies::{MeshPolicy, PolicySet, SharedGraphs, WorkloadPolicies};
 use portcullis_store::objects::reference_grant::Referent;
 use portcullis_store::objects::{
-    AuthorizationPolicy, Kind, ObjectName, PeerAuthentication, ReadyPolicy,
+    AuthorizationPolicy, Kind, Membership, ObjectName, PeerAuthentication, ReadyPolicy,
 };
 use selections::SelectorIndex;
 pub(crate) use selections::selects;
@@ -84,6 +84,7 @@ pub struct PolicyReferences {
     pub(super) at_gateway: Vec<ObjectName>,
     /// The RequestAuthentications whose tokens those policies can read.
     pub(super) authentications: Vec<ObjectName>,
+    pub(super) membership: Membership,
 }
 
 /// Converts Istio's objects to flat policies.
@@ -275,6 +276,7 @@ impl CompiledPolicies {
         namespace: &str,
         labels: &BTreeMap<String, String>,
         listed: &[ObjectName],
+        membership: Membership,
     ) -> PolicyReferences {
         let mut selections: Vec<_> = self
             .selections
@@ -291,7 +293,9 @@ impl CompiledPolicies {
 
         // The workload's PeerAuthentications are enforced through a generated policy, if they need
         // one.
-        let mut keys = Vec::from_iter(self.transport(namespace, labels).key());
+        let transport = self.transport(namespace, labels);
+        let applies = membership != Membership::Outside || transport.selected.is_some();
+        let mut keys = Vec::from_iter(transport.key().filter(|_| applies));
         if !listed.is_empty() {
             // No policy may appear twice, so a listed policy is skipped if it already applies.
             let mut seen: BTreeSet<_> = keys.iter().cloned().collect();
@@ -304,13 +308,17 @@ impl CompiledPolicies {
         PolicyReferences {
             selections,
             keys,
+            membership,
             ..PolicyReferences::default()
         }
     }
 
     /// Returns the policies for a workload that lists none in its annotation.
     pub fn workload(&self, namespace: &str, labels: &BTreeMap<String, String>) -> WorkloadPolicies {
-        self.resolve(namespace, &self.references(namespace, labels, &[]))
+        self.resolve(
+            namespace,
+            &self.references(namespace, labels, &[], Membership::Usual),
+        )
     }
 
     /// Returns the policies for `references`, together with the mesh-wide and namespace-wide ones.
@@ -320,16 +328,17 @@ impl CompiledPolicies {
             .iter()
             .filter_map(|first| self.selections.of(first));
         let groups: Vec<_> = selections.map(|selection| &selection.group).collect();
+        let in_mesh = (references.membership != Membership::Outside).then_some(namespace);
         let workload = self
             .set
-            .selected_workload(namespace, &groups, &references.keys);
+            .selected_workload(in_mesh, &groups, &references.keys);
         if references.at_gateway.is_empty() {
             return workload;
         }
 
         let names = references.at_gateway.iter();
         let fuller: Vec<_> = names
-            .filter_map(|it| self.at_gateway.get(it, namespace))
+            .filter_map(|it| self.at_gateway.get(it, namespace, references.membership))
             .collect();
         self.set.replacing(&workload, &fuller)
     }
@@ -341,8 +350,10 @@ impl CompiledPolicies {
         root: &str,
         namespace: &str,
         labels: &BTreeMap<String, String>,
+        membership: Membership,
     ) -> Vec<ObjectName> {
-        self.at_gateway.selecting(root, namespace, labels)
+        self.at_gateway
+            .selecting(root, namespace, labels, membership)
     }
 
     pub(super) fn reads_requests(&self) -> bool {

@@ -32,9 +32,10 @@ pub(crate) struct MeshState {
 }
 
 /// Returns whether there are changes that only affect the mesh.
-pub(crate) fn has_changes(changes: &Changes, settings: &Settings) -> bool {
-    waypoints::has_mesh_port(settings)
-        && !(changes.mesh_services.is_empty() && changes.namespaces.is_empty())
+pub(crate) fn has_changes(changes: &Changes, snapshot: &Snapshot) -> bool {
+    let follows_services =
+        waypoints::has_mesh_port(&snapshot.settings) || snapshot.workloads.has_policies();
+    !changes.namespaces.is_empty() || follows_services && !changes.mesh_services.is_empty()
 }
 
 impl MeshState {
@@ -62,8 +63,21 @@ impl MeshState {
         for address in &input.changes.pods {
             self.workloads.compile_address(store, workloads, *address);
         }
-        for address in &input.changes.services {
-            workloads::compile_service_address(store, workloads, *address);
+
+        // With policies, a ClusterIP is judged by its endpoints.
+        let mut addresses = input.changes.services.clone();
+        if input.scope.policies {
+            addresses.extend(workloads.services.keys());
+        } else if workloads.has_policies() {
+            let changed = input
+                .changes
+                .mesh_services
+                .iter()
+                .filter_map(|name| store.service(name));
+            addresses.extend(changed.flat_map(|service| &service.addresses));
+        }
+        for address in addresses {
+            workloads::compile_service_address(store, workloads, address);
         }
 
         node_reports::compile(

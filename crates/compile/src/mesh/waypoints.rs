@@ -10,11 +10,11 @@ mod unenforced;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason, Severity};
 use portcullis_settings::Settings;
 use portcullis_settings::choices::SourceKind;
 use portcullis_snapshot::mesh::mesh_services::{RouteWaypoint, Waypoint, WaypointRoutes};
-use portcullis_snapshot::mesh::policies::{SharedGraphs, WorkloadPolicies};
+use portcullis_snapshot::mesh::policies::{MeshAction, SharedGraphs, WorkloadPolicies};
 use portcullis_store::Store;
 use portcullis_store::objects::gateway::{AllowedNamespaces, ListenerSpec};
 use portcullis_store::objects::{Gateway, GatewayClass, Kind, ObjectName};
@@ -113,20 +113,23 @@ impl WaypointState {
             (gateways_changed || has_moved).then(|| self.waypoints.assessments(store, settings));
         self.assessments.update(of_gateways, assessments);
 
-        // Without a mesh port, no tunnel arrives, so only the status is needed.
-        if !has_mesh_port(settings) {
-            return;
+        if has_mesh_port(settings) {
+            let ignored = unenforced::ignored_routes(store, settings, &self.waypoints);
+            out.report.set(ReportSubject::WaypointRoutes, ignored);
         }
 
-        let ignored = unenforced::ignored_routes(store, settings, &self.waypoints);
-        out.report.set(ReportSubject::WaypointRoutes, ignored);
-
+        // Without a mesh port, a change to a Service that no route used may have caused no compile.
         let mut services: BTreeSet<_> = changes.mesh_services.iter().collect();
+        services.extend(changes.clusters.iter().map(|key| &key.service));
         if all_services {
-            services.extend(store.services());
+            // Without that port, no Gateway is a waypoint.
+            if has_mesh_port(settings) || input.scope.new_settings {
+                services.extend(store.services());
+            }
             // A target that does not exist has a diagnostic, which may appear or disappear now.
             services.extend(self.targeted_services.union(&previously_targeted));
-        } else if !changes.namespaces.is_empty() {
+        }
+        if !changes.namespaces.is_empty() {
             // Namespace labels can select a waypoint, or decide whether one allows the namespace.
             services.extend(
                 store
@@ -159,8 +162,8 @@ impl WaypointState {
         };
         if has_mesh_port(settings) {
             found.extend(targeted.unenforced_at_missing_gateways(store));
-            self.targeted_services = Arc::new(targeted.services());
         }
+        self.targeted_services = Arc::new(targeted.services());
         found
     }
 
@@ -183,11 +186,7 @@ impl WaypointState {
             let mut found = Vec::new();
             let mut denying = None;
             let waypoint = match self.waypoints.binding(input.store, input.settings, service) {
-                // No waypoint serves this Service, so the policies that target it are not enforced.
-                WaypointBinding::None => {
-                    found = targeted.unenforced_at_service(input.store, service);
-                    None
-                }
+                WaypointBinding::None => None,
                 // The Service uses another implementation's waypoint. Tunnels to it are denied
                 // here, because they would bypass that waypoint's policies.
                 WaypointBinding::Other => Some(Arc::new(Waypoint::Other)),
@@ -245,25 +244,61 @@ impl WaypointState {
                 found.extend(self.waypoints.diagnose_canary(input.store, service));
             }
 
-            let for_routes = match ingress_uses_waypoint(input.store, service) {
-                Some(true) => waypoint.clone(),
-                Some(false) => None,
-                None => denying,
+            let label = ingress_uses_waypoint(input.store, service);
+            let exists = has_waypoint(input.store, input.settings, service);
+            if !exists {
+                found.extend(targeted.unenforced_at_service(input.store, service));
+            }
+
+            let for_routes = match (label, &waypoint) {
+                (Some(false), _) => None,
+                (Some(true), Some(other)) if matches!(**other, Waypoint::Other) => {
+                    let closes = input.settings.has_strict_guards() && !input.settings.is_nginx();
+                    if has_routes(input.store, service) {
+                        found.push(other_waypoint_required(service, closes));
+                    }
+                    closes.then(|| other.clone())
+                }
+                _ if !exists => in_place_of_waypoint(policies, service, label.is_some()),
+                (Some(true), _) => waypoint.clone(),
+                (None, _) => denying,
             };
-            found.extend(publish_for_routes(input.store, service, for_routes, out));
+            publish_for_routes(input.store, service, for_routes, exists, out);
             publish_binding(input, service, waypoint, found, out);
         }
     }
 }
 
-/// Writes what Ingresses and routes to `service` must pass. Returns a warning if that is another
-/// implementation's waypoint, through which the gateway cannot send them.
+fn has_routes(store: &Store, service: &ObjectName) -> bool {
+    let routes = store
+        .gateways()
+        .routes_using(&(Kind::Service, service.clone()));
+    !routes.is_empty() || store.ingress_backends_of(service).next().is_some()
+}
+
+/// Returns what the routes to a Service without a waypoint must pass: its policies that deny, and
+/// `with_allow` also the others.
+fn in_place_of_waypoint(
+    policies: &CompiledPolicies,
+    service: &ObjectName,
+    with_allow: bool,
+) -> Option<Arc<Waypoint>> {
+    let targeting = policies.targeting(&[WaypointTarget::Service(service.clone())]);
+    let all = targeting
+        .values()
+        .filter_map(|it| it.without_waypoint.as_deref());
+    let applicable = all.filter(|it| with_allow || it.http.action == MeshAction::Deny);
+    (!targeting.is_empty()).then(|| enforcing(applicable, &policies.targeted_graphs, None))
+}
+
+/// Writes what Ingresses and routes to `service` must pass.
 fn publish_for_routes(
     store: &Store,
     name: &ObjectName,
     waypoint: Option<Arc<Waypoint>>,
+    exists: bool,
     out: &mut PhaseOutput<'_>,
-) -> Option<Diagnostic> {
+) {
     let known = &mut out.snapshot.workloads.route_waypoints;
     let (Some(waypoint), Some(service)) =
         (waypoint.filter(|it| it.may_deny()), store.service(name))
@@ -271,13 +306,13 @@ fn publish_for_routes(
         if known.get(name).is_some() {
             known.remove(name);
         }
-        return None;
+        return;
     };
 
-    let warning = matches!(*waypoint, Waypoint::Other).then(|| closed_to_routes(name));
     let ports = service.ports.iter();
     let new = RouteWaypoint {
         waypoint,
+        exists,
         address: service.addresses.first().copied(),
         ports: ports
             .map(|it| (it.name.as_deref().map(Box::from), it.port))
@@ -286,12 +321,12 @@ fn publish_for_routes(
 
     // Any write to the map makes the workers recheck all in-flight requests and open connections.
     let is_unchanged = known.get(name).is_some_and(|old| {
-        old.waypoint.is_same(&new.waypoint) && old.address == new.address && old.ports == new.ports
+        old.waypoint.is_same(&new.waypoint)
+            && (old.exists, old.address, &old.ports) == (exists, new.address, &new.ports)
     });
     if !is_unchanged {
         known.insert(name.clone(), new.into());
     }
-    warning
 }
 
 /// Writes one Service's waypoint to the snapshot, and its diagnostics to the report.
@@ -313,7 +348,10 @@ fn publish_binding(
 
     // Any write to the map makes the workers recheck all in-flight requests and open connections.
     let bound = &mut out.snapshot.workloads.waypoints;
-    match (bound.get(service), waypoint) {
+    match (
+        bound.get(service),
+        waypoint.filter(|_| has_mesh_port(input.settings)),
+    ) {
         (None, None) => {}
         (Some(before), Some(after)) if before.is_same(&after) => {}
         (_, Some(after)) => _ = bound.insert(service.clone(), after),
@@ -548,19 +586,21 @@ fn not_allowed(service: &ObjectName, gateway: &ObjectName) -> Diagnostic {
     )
 }
 
-fn closed_to_routes(service: &ObjectName) -> Diagnostic {
+fn other_waypoint_required(service: &ObjectName, closes: bool) -> Diagnostic {
+    let (consequence, effect) = if closes {
+        (
+            "fail closed instead of bypassing its waypoint",
+            Effect::FORBIDDEN,
+        )
+    } else {
+        ("bypass its waypoint", Effect::Unguarded)
+    };
     let message = format!(
         "{INGRESS_USE_WAYPOINT} is only supported for this gateway's waypoints, so Ingresses and \
-         routes to this Service fail closed instead of bypassing its waypoint: restrict them with annotations, then set the \
-         label to false on the Service"
+         routes to this Service {consequence}: restrict them with annotations, then set the label to \
+         false on the Service"
     );
-    let object = ObjectRef::new(Kind::Service, service);
-    Diagnostic::new(
-        Severity::Warning,
-        object,
-        "metadata.labels",
-        Reason::IngressBypassesWaypoint,
-        message,
-    )
-    .with_effect(Effect::FORBIDDEN)
+    Finding::warning(Reason::IngressBypassesWaypoint, message)
+        .with_effect(effect)
+        .at(ObjectRef::new(Kind::Service, service), "metadata.labels")
 }

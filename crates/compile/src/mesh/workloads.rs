@@ -4,7 +4,7 @@
 //! Comparing the results shows which workloads are affected. A changed pod is compiled on its own.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason, Severity};
@@ -12,9 +12,11 @@ use portcullis_base::shared_map::SharedMap;
 use portcullis_settings::Settings;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::mesh::policies::{WorkloadPolicies, is_peer_authentication};
-use portcullis_snapshot::mesh::workloads::{DestinationWorkload, WorkloadMap};
+use portcullis_snapshot::mesh::workloads::{AddressedService, DestinationWorkload, WorkloadMap};
 use portcullis_store::Store;
-use portcullis_store::objects::{AuthorizationPolicy, Kind, ObjectName, PeerAuthentication, Pod};
+use portcullis_store::objects::{
+    AuthorizationPolicy, Kind, Membership, ObjectName, PeerAuthentication, Pod,
+};
 use portcullis_tls::spiffe::SpiffeId;
 
 use super::pod_tokens::SelectingAuthentications;
@@ -163,6 +165,10 @@ impl WorkloadTable {
             .any(|workload| workload.policies.any())
             .then_some(elsewhere);
 
+        workloads.has_mesh_wide_policies = workloads.elsewhere.is_some()
+            || workloads
+                .by_namespace
+                .contains_key(&*self.mesh.root_namespace);
         workloads.has_http_policies = self.policies.reads_requests();
         workloads.has_pod_tokens = !self.authentications.is_empty();
 
@@ -190,9 +196,7 @@ impl WorkloadTable {
     fn workload(&mut self, pod: &Pod) -> DestinationWorkload {
         let name = &pod.metadata.name;
         let mut references = references_of(&self.policies, pod);
-        if !pod.has_sidecar {
-            self.add_for_requests(&mut references, &name.namespace, &pod.metadata.labels);
-        }
+        self.add_for_requests(&mut references, &name.namespace, &pod.metadata.labels);
 
         DestinationWorkload {
             pod: Some(name.clone()),
@@ -215,7 +219,9 @@ impl WorkloadTable {
         before: Option<&Arc<[DestinationWorkload]>>,
     ) -> Arc<[DestinationWorkload]> {
         let labels = &BTreeMap::new();
-        let mut references = self.policies.references(namespace, labels, &[]);
+        let mut references = self
+            .policies
+            .references(namespace, labels, &[], Membership::Usual);
         self.add_for_requests(&mut references, namespace, labels);
 
         let policies = self.resolve(namespace, references);
@@ -256,7 +262,9 @@ impl WorkloadTable {
         labels: &BTreeMap<String, String>,
     ) {
         let root = &self.mesh.root_namespace;
-        references.at_gateway = self.policies.at_gateway(root, namespace, labels);
+        references.at_gateway =
+            self.policies
+                .at_gateway(root, namespace, labels, references.membership);
         if !references.at_gateway.is_empty() {
             references.authentications = self.authentications.selecting(root, namespace, labels);
         }
@@ -268,6 +276,7 @@ fn references_of(policies: &CompiledPolicies, pod: &Pod) -> PolicyReferences {
         &pod.metadata.name.namespace,
         &pod.metadata.labels,
         &pod.listed,
+        pod.membership,
     )
 }
 
@@ -292,21 +301,44 @@ fn missing(policies: &CompiledPolicies, pod: &Pod) -> Vec<Diagnostic> {
         .collect()
 }
 
-/// Records which namespaces have a Service with this ClusterIP.
+/// Records where a ClusterIP leads.
 pub(crate) fn compile_service_address(store: &Store, workloads: &mut WorkloadMap, address: IpAddr) {
-    let namespaces: BTreeSet<Arc<str>> = store
-        .services_at(&address)
-        .map(|service| service.namespace.clone())
-        .collect();
+    let has_policies = workloads.has_policies();
+    let compile = |name: &ObjectName| AddressedService {
+        namespace: name.namespace.clone(),
+        endpoints: if has_policies {
+            endpoints_of(store, name)
+        } else {
+            Box::default()
+        },
+    };
+    let services: Arc<[_]> = store.services_at(&address).map(compile).collect();
+
     let known = &mut workloads.services;
-    if namespaces.is_empty() {
+    if services.is_empty() {
         known.remove(&address);
-    } else if known
-        .get(&address)
-        .is_none_or(|before| before.iter().ne(&namespaces))
-    {
-        known.insert(address, namespaces.into_iter().collect());
+    } else if known.get(&address) != Some(&services) {
+        known.insert(address, services);
     }
+}
+
+/// Includes the endpoints that are not ready, because kube-proxy may see a change first.
+fn endpoints_of(store: &Store, name: &ObjectName) -> Box<[(u16, SocketAddr)]> {
+    let mut all = BTreeSet::new();
+    for port in store
+        .service(name)
+        .iter()
+        .flat_map(|service| &service.ports)
+    {
+        for slice in store.endpoint_slices_of(name) {
+            let targets = slice.ports.iter().filter(|target| target.name == port.name);
+            for target in targets.filter_map(|target| target.port) {
+                let addresses = slice.endpoints.iter().flat_map(|it| &it.addresses);
+                all.extend(addresses.map(|address| (port.port, SocketAddr::new(*address, target))));
+            }
+        }
+    }
+    all.into_iter().collect()
 }
 
 /// Returns whether the new snapshot can change an authorization decision. Workers only recheck
@@ -320,6 +352,7 @@ pub(crate) fn affects_authorization(before: &Snapshot, after: &Snapshot) -> bool
         services,
         waypoints,
         route_waypoints,
+        has_mesh_wide_policies: _,
         has_http_policies: _,
         has_pod_tokens: _,
         policy_names: _,

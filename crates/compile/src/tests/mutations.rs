@@ -562,7 +562,7 @@ const WITHOUT_EFFECT: &[(&str, &str)] = &[
         "only used with both families; tested with dual-stack backends",
     ),
     (
-        "Pod.has_sidecar",
+        "Pod.membership",
         "only used with HTTP attributes; tested with workloads",
     ),
     ("Pod.uid", "only used by the CA"),
@@ -613,7 +613,7 @@ fn fields() -> BTreeSet<&'static str> {
         EndpointSlice { metadata, service, ports, endpoints }
         EndpointPort { name, port, protocol, app_protocol }
         SliceEndpoint { addresses, ready, serving, terminating, zones, pod, targets_pod }
-        Pod { metadata, addresses, service_account, uid, node, failed, terminating, host_network, hbone, awaits_ztunnel, has_sidecar, listed }
+        Pod { metadata, addresses, service_account, uid, node, failed, terminating, host_network, hbone, awaits_ztunnel, membership, listed }
         ReadyPolicy { metadata, policy, refused }
         PeerAuthentication { metadata, selector, mode, ports, refused }
         AuthorizationPolicy { metadata, selector, action, rules, targets, dry_run, refused }

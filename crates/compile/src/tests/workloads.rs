@@ -302,7 +302,7 @@ fn services_are_indexed_by_cluster_ip() {
         at.map(|namespaces| {
             namespaces
                 .iter()
-                .map(ToString::to_string)
+                .map(|it| it.namespace.to_string())
                 .collect::<Vec<_>>()
         })
     };

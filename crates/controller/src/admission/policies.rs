@@ -5,7 +5,10 @@
 //! on no other object, so the decision needs only the decoder.
 
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
-use portcullis_store::objects::{DecodedDocument, Diagnostics, Element, Kind, Object, Provenance};
+use portcullis_compile::mesh::policies::Acceptance;
+use portcullis_store::objects::{
+    DecodedDocument, Diagnostics, Element, Kind, Object, PolicyAction, Provenance,
+};
 
 use super::decision::{distinct, field_and_message};
 use super::{AdmissionDecision, Review};
@@ -44,6 +47,8 @@ pub(super) fn judge(review: &Review<'_>) -> AdmissionDecision {
         }
     }
 
+    decision.warnings.extend(candidate.at_ztunnel);
+
     // The decoder limits its diagnostics, so the error can be missing from them.
     if candidate.is_invalid && !stored.is_invalid && decision.refusals.is_empty() {
         let message = "The policy is invalid: check it with portcullis policy compile.";
@@ -57,6 +62,8 @@ pub(super) fn judge(review: &Review<'_>) -> AdmissionDecision {
 struct PolicyProblems {
     is_invalid: bool,
     diagnostics: Vec<Diagnostic>,
+    /// Why ztunnel would deny more than the policy says.
+    at_ztunnel: Option<String>,
 }
 
 impl PolicyProblems {
@@ -74,7 +81,16 @@ impl PolicyProblems {
         let mut diagnostics = diagnostics.into_list();
         diagnostics
             .retain(|found| found.severity > Severity::Info && found.reason != Reason::LeftOut);
+        let at_ztunnel = match &decoded {
+            DecodedDocument::Valid(Object::AuthorizationPolicy(policy))
+                if policy.action == PolicyAction::Deny && policy.targets.is_none() =>
+            {
+                Some(Acceptance::of(policy).message).filter(|message| !message.is_empty())
+            }
+            _ => None,
+        };
         Self {
+            at_ztunnel,
             is_invalid: matches!(decoded, DecodedDocument::Unusable(_)),
             diagnostics,
         }
@@ -125,6 +141,25 @@ mod tests {
         assert_eq!(decide(PEER, &strict, None), AdmissionDecision::default());
         assert_eq!(
             decide(AUTHORIZATION, &deny_ports(&["80"]), None),
+            AdmissionDecision::default()
+        );
+    }
+
+    #[test]
+    fn a_deny_that_would_close_ambient_pods_gets_a_warning() {
+        let mut spec = json!({ "action": "DENY", "rules": [{ "to": [{ "operation": { "paths": ["/admin"] } }] }] });
+        let decision = decide(AUTHORIZATION, &spec, None);
+        assert!(
+            decision.refusals.is_empty()
+                && decision
+                    .warnings
+                    .concat()
+                    .contains("closes the ambient pods")
+        );
+
+        spec["targetRefs"] = json!([{ "group": "", "kind": "Service", "name": "web" }]);
+        assert_eq!(
+            decide(AUTHORIZATION, &spec, None),
             AdmissionDecision::default()
         );
     }

@@ -87,6 +87,7 @@ struct OpenExchange {
     was_expired_at_open: bool,
     /// See `RoutePolicy::has_foreign_backend`.
     has_foreign_backend: bool,
+    is_for_solver: bool,
     denied: bool,
     waker: Option<Waker>,
 }
@@ -249,21 +250,22 @@ impl OpenExchange {
     ) -> Result<PolicyDecision, MeshDenial> {
         self.verify_certificate(snapshot, now)
             .map_err(MeshDenial::without_policy)?;
+        let workloads = &snapshot.workloads;
+
+        // Any tenant can name a solver, so the ports of node proxies stay closed.
+        if self.is_for_solver
+            && !self
+                .endpoint()
+                .is_some_and(|it| workloads.is_node_proxy(it))
+        {
+            return Ok(PolicyDecision::BY_DEFAULT);
+        }
         let at_waypoint = self.authorize_at_waypoint(snapshot)?;
 
         // Until an endpoint is selected, there are no pod policies to check.
         let Some(destination) = &self.destination else {
             return Ok(at_waypoint);
         };
-
-        let workloads = &snapshot.workloads;
-        let root_namespace = &snapshot.settings.mesh_root_namespace;
-
-        // A ClusterIP hides which pod gets the connection, and so which policies apply. Fail
-        // closed.
-        if workloads.is_undecidable(destination.address.ip(), root_namespace) {
-            return Err(MeshDenial::without_policy(DecisionReason::Undecidable));
-        }
         let connection = self.connection(snapshot, destination);
         let at_pod = outcome(workloads.decide(
             &destination.service_namespace,
@@ -308,7 +310,9 @@ impl OpenExchange {
             if found.waypoint.routes().is_some() && found.waypoint.tokens().is_none() {
                 return Err(DecisionReason::Undecidable);
             }
-            let is_edge = self.peer.origin == ExchangeOrigin::Public && !self.has_foreign_backend;
+            let is_edge = self.peer.origin == ExchangeOrigin::Public
+                && !self.has_foreign_backend
+                && found.exists;
             let edge = snapshot.edge.as_ref().filter(|_| is_edge);
             let connection = ConnectionAttributes {
                 principal: self.peer.principal().or(edge.map(|edge| &edge.id)),
@@ -388,6 +392,7 @@ impl ExchangeRegistry {
             grant: None,
             in_flight: None,
             has_foreign_backend: false,
+            is_for_solver: false,
             denied: false,
             waker: None,
         };
@@ -534,8 +539,19 @@ impl ExchangeGuard {
         }
     }
 
-    pub fn set_request(&self, request: RequestAttributes) {
+    /// Exempts the request for a solver from all policies, so that none stops a renewal.
+    #[cold]
+    pub fn set_for_solver(&self) {
         if let Some(exchange) = self.registry.0.exchanges.borrow_mut().get_mut(self.key) {
+            exchange.is_for_solver = true;
+        }
+    }
+
+    pub fn set_request(&self, mut request: RequestAttributes) {
+        if let Some(exchange) = self.registry.0.exchanges.borrow_mut().get_mut(self.key) {
+            if request.clients.is_empty() {
+                request.clients = [exchange.peer.source].into();
+            }
             exchange.request = Some(request.into());
         }
     }

@@ -49,6 +49,9 @@ pub async fn forward(
     {
         guard.set_grant(grant);
     }
+    if context.plan.is_for_solver {
+        guard.set_for_solver();
+    }
 
     let mut uses_standby = false;
     let forwarded = if let Some(response) = of_folder {

@@ -32,8 +32,7 @@ pub fn admit(
     };
 
     worker.with_snapshot(|snapshot| {
-        let waypoints = &snapshot.workloads.waypoints;
-        if !waypoints.is_empty() && waypoints.get(&cluster.key.service).is_some() {
+        if snapshot.workloads.may_have_policies(&cluster.key.service) {
             guard.set_routed_to(&cluster.key);
         }
 

@@ -111,12 +111,7 @@ type LookupFn = dyn Fn(
 
 /// Returns a test for the addresses that the mesh protects in the newest snapshot.
 pub fn protected_by_mesh(shared: SharedSnapshot) -> impl Fn(IpAddr) -> bool {
-    move |address| {
-        let snapshot = shared.load();
-        snapshot
-            .workloads
-            .may_guard(address, &snapshot.settings.mesh_root_namespace)
-    }
+    move |address| shared.load().workloads.may_guard(address)
 }
 
 /// Whether a backend's addresses are ejected when they keep failing.

@@ -47,8 +47,8 @@ pub enum TokenSource {
     Cookie(Box<str>),
 }
 
-/// The tokens that a waypoint accepts for a Service. Requests without one pass; only a policy can
-/// require it.
+/// The tokens that a waypoint accepts for a Service. Requests without one pass, unless a rule
+/// requires it.
 #[derive(Debug, PartialEq)]
 pub struct MeshTokens {
     pub rules: Box<[(Arc<IdentityProvider>, TokenUsage)]>,
@@ -69,6 +69,8 @@ pub struct TokenUsage {
     pub parameters: Box<[Box<str>]>,
     /// `forwardOriginalToken`.
     pub is_forwarded: bool,
+    /// `presence: REQUIRED`.
+    pub is_required: bool,
     /// `outputPayloadToHeader`.
     pub payload_field: Option<HeaderName>,
     /// `outputClaimToHeaders`.

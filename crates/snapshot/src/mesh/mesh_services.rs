@@ -80,6 +80,8 @@ pub enum Waypoint {
 #[derive(Debug)]
 pub struct RouteWaypoint {
     pub waypoint: Arc<Waypoint>,
+    /// `false` if the gateway only stands in for a missing waypoint. Visitors then have no identity.
+    pub exists: bool,
     /// The first ClusterIP.
     pub address: Option<IpAddr>,
     /// The names and numbers of the Service's ports, to which the policies refer.

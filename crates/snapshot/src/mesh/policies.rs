@@ -104,7 +104,7 @@ pub struct MeshRule {
     pub matches: Box<[MeshMatch]>,
 }
 
-/// Matches if all of its conditions do. Without conditions, it never matches.
+/// Matches if all of its conditions do. Without conditions, it matches only in a DENY policy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MeshMatch {
     pub conditions: Box<[MeshCondition]>,

@@ -36,6 +36,14 @@ pub struct DestinationWorkload {
     pub policies: Arc<WorkloadPolicies>,
 }
 
+/// A Service with a ClusterIP.
+#[derive(Debug, PartialEq, Eq)]
+pub struct AddressedService {
+    pub namespace: Arc<str>,
+    /// Each port of the Service, with each endpoint that it leads to. Empty while there are no policies.
+    pub endpoints: Box<[(u16, SocketAddr)]>,
+}
+
 /// All destinations to which policies may apply.
 #[derive(Clone, Debug, Default)]
 pub struct WorkloadMap {
@@ -45,12 +53,14 @@ pub struct WorkloadMap {
     /// The global policies, if there are any. They apply to addresses without a pod in all other
     /// namespaces.
     pub elsewhere: Option<Arc<[DestinationWorkload]>>,
-    /// ClusterIPs with the namespaces of their workloads.
-    pub services: SharedMap<IpAddr, Arc<[Arc<str>]>>,
+    /// Services by ClusterIP. Only files can give several the same one.
+    pub services: SharedMap<IpAddr, Arc<[AddressedService]>>,
     /// Waypoints by Service.
     pub waypoints: SharedMap<ObjectName, Arc<Waypoint>>,
     /// What Ingresses and routes must pass on their way to a Service with a waypoint.
     pub route_waypoints: SharedMap<ObjectName, Arc<RouteWaypoint>>,
+    /// The root namespace has policies, which can apply in any namespace.
+    pub has_mesh_wide_policies: bool,
     /// Some workload's policies may match on HTTP attributes.
     pub has_http_policies: bool,
     /// Some workload's policies may read the claims of a token.
@@ -65,7 +75,11 @@ impl WorkloadMap {
     /// Returns whether there are neither pods nor policies, which is usual without a mesh. All
     /// connections are then allowed.
     pub fn is_empty(&self) -> bool {
-        self.by_address.is_empty() && self.by_namespace.is_empty() && self.elsewhere.is_none()
+        self.by_address.is_empty() && !self.has_policies()
+    }
+
+    pub fn has_policies(&self) -> bool {
+        !self.by_namespace.is_empty() || self.elsewhere.is_some()
     }
 
     #[inline]
@@ -74,6 +88,13 @@ impl WorkloadMap {
             return None;
         }
         self.route_waypoints.get(service)
+    }
+
+    /// Whether policies that target `service` apply to its routes, or would if they existed.
+    #[inline]
+    pub fn may_have_policies(&self, service: &ObjectName) -> bool {
+        self.route_waypoint(service).is_some()
+            || !self.waypoints.is_empty() && self.waypoints.contains_key(service)
     }
 
     /// Whether a policy may match on the HTTP attributes of a route's request.
@@ -92,10 +113,55 @@ impl WorkloadMap {
         found.map_or(&[], |found| found)
     }
 
-    /// Returns whether no pod in another namespace has `address`.
-    pub fn is_in_namespace(&self, address: IpAddr, namespace: &str) -> bool {
-        self.at(address, namespace)
+    /// Returns the workloads that can get a connection to `address`, each with the address at which it
+    /// arrives. A ClusterIP leads to all endpoints of its port.
+    pub fn reached_by<'a>(
+        &'a self,
+        address: SocketAddr,
+        namespace: &str,
+    ) -> impl Iterator<Item = (SocketAddr, &'a DestinationWorkload)> + use<'a> {
+        let ip = address.ip().to_canonical();
+        let is_direct = self.services_at(ip).is_empty() || self.by_address.contains_key(&ip);
+        let direct = if is_direct {
+            self.at(ip, namespace)
+        } else {
+            &[]
+        };
+
+        let behind = self
+            .behind(ip)
+            .filter(move |(port, ..)| *port == address.port());
+        let behind = behind.map(|(_, endpoint, workload)| (endpoint, workload));
+        direct
             .iter()
+            .map(move |workload| (address, workload))
+            .chain(behind)
+    }
+
+    fn services_at(&self, address: IpAddr) -> &[AddressedService] {
+        self.services
+            .get(&address.to_canonical())
+            .map_or(&[], |found| found)
+    }
+
+    /// Returns each port of a ClusterIP, with each of its endpoints and the workloads there.
+    fn behind(
+        &self,
+        address: IpAddr,
+    ) -> impl Iterator<Item = (u16, SocketAddr, &DestinationWorkload)> {
+        self.services_at(address).iter().flat_map(move |service| {
+            service.endpoints.iter().flat_map(move |&(port, endpoint)| {
+                let workloads = self.at(endpoint.ip(), &service.namespace).iter();
+                workloads.map(move |workload| (port, endpoint, workload))
+            })
+        })
+    }
+
+    /// Returns whether `address` leads to no pod in another namespace.
+    pub fn is_in_namespace(&self, address: IpAddr, namespace: &str) -> bool {
+        let behind = self.behind(address).map(|(.., workload)| workload);
+        let workloads = self.at(address, namespace).iter().chain(behind);
+        workloads
             .filter_map(|workload| workload.pod.as_ref())
             .all(|pod| &*pod.namespace == namespace)
     }
@@ -117,10 +183,14 @@ impl WorkloadMap {
         }
     }
 
-    /// Whether policies may apply at `address`. `root` is the namespace of the global policies.
-    pub fn may_guard(&self, address: IpAddr, root: &str) -> bool {
+    /// Whether policies may apply at `address`, on any port.
+    pub fn may_guard(&self, address: IpAddr) -> bool {
         let pods = self.by_address.get(&address.to_canonical());
-        pods.is_some_and(|pods| has_policies(pods)) || self.is_undecidable(address, root)
+        pods.is_some_and(|pods| pods.iter().any(|pod| pod.policies.any()))
+            || self
+                .behind(address)
+                .any(|(.., workload)| workload.policies.may_deny())
+            || self.is_undecidable(address, None)
     }
 
     /// Returns whether `address` is a port of the node proxy in a pod.
@@ -129,35 +199,41 @@ impl WorkloadMap {
             && self.by_address.contains_key(&address.ip().to_canonical())
     }
 
-    /// Returns whether `address` is a ClusterIP whose workloads may have policies. The gateway
-    /// cannot know which of them gets the connection.
-    pub fn is_undecidable(&self, address: IpAddr, root: &str) -> bool {
-        let Some(namespaces) = self.services.get(&address.to_canonical()) else {
-            return false;
-        };
-        self.by_namespace.contains_key(root)
-            || self.elsewhere.is_some()
-            || namespaces
-                .iter()
-                .any(|namespace| self.by_namespace.contains_key(namespace))
+    /// Returns whether `address` is a ClusterIP without known endpoints, whose pods could have policies.
+    fn is_undecidable(&self, address: IpAddr, port: Option<u16>) -> bool {
+        self.services_at(address).iter().any(|service| {
+            let mut endpoints = service.endpoints.iter();
+            !endpoints.any(|(own, _)| port.is_none_or(|port| *own == port))
+                && (self.has_mesh_wide_policies
+                    || self.by_namespace.contains_key(&service.namespace))
+        })
     }
 
-    /// Authorizes a connection or a request. If several workloads share the address, all of them must allow it.
-    /// Node proxy ports are always denied.
+    /// Authorizes a connection or a request. If it can reach several workloads, all of them must allow
+    /// it. Node proxy ports are always denied.
     pub fn decide(
         &self,
         namespace: &str,
         connection: &ConnectionAttributes<'_>,
         request: Option<&RequestAttributes>,
     ) -> MeshDecision<'_> {
-        let mut last = MeshDecision::allowed(DecisionReason::NoAllowPolicy, None);
-        let is_proxy_port = NODE_PROXY_PORTS.contains(&connection.port);
+        if self.is_undecidable(connection.destination, Some(connection.port)) {
+            return MeshDecision::refused(DecisionReason::Undecidable, None);
+        }
 
-        for workload in self.at(connection.destination, namespace) {
-            if is_proxy_port && workload.pod.is_some() {
+        let mut last = MeshDecision::allowed(DecisionReason::NoAllowPolicy, None);
+        for (address, workload) in
+            self.reached_by((connection.destination, connection.port).into(), namespace)
+        {
+            if NODE_PROXY_PORTS.contains(&address.port()) && workload.pod.is_some() {
                 return MeshDecision::refused(DecisionReason::NodeProxy, None);
             }
-            last = workload.policies.decide_request(connection, request);
+            let arriving = ConnectionAttributes {
+                destination: address.ip(),
+                port: address.port(),
+                ..*connection
+            };
+            last = workload.policies.decide_request(&arriving, request);
             if !last.allowed {
                 return last;
             }
@@ -192,10 +268,6 @@ pub fn principal_in<'a>(
     } else {
         None
     }
-}
-
-fn has_policies(workloads: &[DestinationWorkload]) -> bool {
-    workloads.iter().any(|workload| workload.policies.any())
 }
 
 #[cfg(test)]

@@ -21,6 +21,12 @@ impl Metadata {
     /// The label that cert-manager sets on the objects of its HTTP-01 solvers.
     pub(crate) const SOLVER_LABEL: &str = "acme.cert-manager.io/http01-solver";
 
+    /// Whether the author has moved the object's restrictions to annotations of this gateway.
+    pub fn is_replaced(&self) -> bool {
+        let value = self.annotations.get(crate::annotations::REPLACED);
+        value.is_some_and(|value| value == "true")
+    }
+
     pub(crate) fn has_solver_label(&self) -> bool {
         let label = self.labels.get(Self::SOLVER_LABEL);
         label.is_some_and(|value| value == "true")

@@ -16,6 +16,7 @@ const REDIRECTION: &str = "ambient.istio.io/redirection";
 
 /// Pod annotation that Istio's injector writes.
 const SIDECAR_STATUS: &str = "sidecar.istio.io/status";
+const INJECT: &str = "sidecar.istio.io/inject";
 
 /// `v1 Pod`: a workload of the mesh.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,10 +43,47 @@ pub struct Pod {
     /// The `ambient.istio.io/redirection` annotation is `pending`: istio-cni has redirected the
     /// pod's traffic, but no ztunnel has taken it over, so the pod is cut off.
     pub awaits_ztunnel: bool,
-    /// Istio has injected a sidecar, which enforces the policies with HTTP attributes.
-    pub has_sidecar: bool,
+    pub membership: Membership,
     /// The policies that the annotation lists. See [`read_listed`](Self::read_listed).
     pub listed: Vec<ObjectName>,
+}
+
+/// How a pod takes part in the mesh, as far as that changes its policies.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum Membership {
+    /// An ambient pod, or one without mesh labels, for which the gateway may be the only enforcer.
+    #[default]
+    Usual,
+    Sidecar,
+    /// The pod has opted out, and no proxy serves it.
+    Outside,
+}
+
+impl Membership {
+    fn of(metadata: &Metadata) -> Self {
+        let Metadata {
+            labels,
+            annotations,
+            ..
+        } = metadata;
+        if annotations.contains_key(SIDECAR_STATUS) {
+            return Self::Sidecar;
+        }
+
+        let inject = labels.get(INJECT).or(annotations.get(INJECT));
+        let opts_out = match labels.get("istio.io/dataplane-mode") {
+            Some(mode) => mode == "none",
+            None => inject.is_some_and(|value| value == "false"),
+        };
+        let is_redirected = annotations
+            .get(REDIRECTION)
+            .is_some_and(|value| value != "disabled");
+        if opts_out && !is_redirected && !accepts_hbone(metadata) {
+            Self::Outside
+        } else {
+            Self::Usual
+        }
+    }
 }
 
 impl Pod {
@@ -137,7 +175,7 @@ impl DecodeObject for Pod {
         // it over yet.
         let redirection = metadata.annotations.get(REDIRECTION);
         let awaits_ztunnel = redirection.is_some_and(|value| value == "pending");
-        let has_sidecar = metadata.annotations.contains_key(SIDECAR_STATUS);
+        let membership = Membership::of(&metadata);
         // Nothing else reads the annotations, and clusters have many pods, so this saves memory.
         metadata.annotations.clear();
         let addresses = decode_addresses(object, diagnostics);
@@ -166,7 +204,7 @@ impl DecodeObject for Pod {
             host_network,
             hbone,
             awaits_ztunnel,
-            has_sidecar,
+            membership,
             // Only the folder source fills this in, with `read_listed`.
             listed: Vec::new(),
         })

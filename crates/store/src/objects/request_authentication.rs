@@ -259,6 +259,7 @@ fn usage(rule: &Field<'_>, diagnostics: &mut Diagnostics) -> TokenUsage {
             .get("forwardOriginalToken")
             .and_then(|field| field.bool(diagnostics))
             == Some(true),
+        is_required: is_required(rule, diagnostics),
         payload_field: rule
             .get("outputPayloadToHeader")
             .and_then(|field| header(&field, diagnostics)),
@@ -269,6 +270,18 @@ fn usage(rule: &Field<'_>, diagnostics: &mut Diagnostics) -> TokenUsage {
             .chain(["scope".into(), "permission".into()])
             .collect(),
     }
+}
+
+fn is_required(rule: &Field<'_>, diagnostics: &mut Diagnostics) -> bool {
+    let presence = rule.text_of("presence", diagnostics).unwrap_or("OPTIONAL");
+    if !matches!(presence, "OPTIONAL" | "REQUIRED") {
+        let message = format!(
+            "{} is unknown: write OPTIONAL or REQUIRED",
+            quoted(presence)
+        );
+        diagnostics.error(&rule.member("presence"), Reason::InvalidValue, message);
+    }
+    presence != "OPTIONAL"
 }
 
 fn list<T>(

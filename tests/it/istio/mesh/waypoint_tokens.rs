@@ -31,6 +31,23 @@ fn bearer(token: &str) -> String {
 }
 
 #[test]
+fn a_required_token_is_not_replaced_by_an_optional_one() {
+    let (backend, required, optional) = (Backend::echo(), Issuer::start(), Issuer::start());
+    let it = Services::before(backend.address(), &[]);
+    let rules = json!([
+        {"issuer": optional.url, "presence": "OPTIONAL"},
+        {"issuer": required.url, "presence": "REQUIRED"},
+    ]);
+    it.apply(&[WAYPOINT, &it.api(LABEL, "http"), &authentication(rules)]);
+
+    let [required, optional] =
+        [&required, &optional].map(|issuer| status(&it, "/", &bearer(&issuer.token(json!({})))));
+    assert_eq!([required, optional, status(&it, "/", "")], [200, 401, 401]);
+    let preflight = "OPTIONS / HTTP/1.1\r\nHost: api\r\nOrigin: https://a\r\nAccess-Control-Request-Method: GET\r\n\r\n";
+    assert_eq!(it.client(Some(&it.web)).ask(preflight).status, 200);
+}
+
+#[test]
 fn rejects_invalid_tokens_and_passes_requests_without_one() {
     let (backend, issuer, inline) = (Backend::echo(), Issuer::start(), Issuer::start());
     let it = Services::before(backend.address(), &[]);

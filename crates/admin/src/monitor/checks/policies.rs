@@ -139,16 +139,6 @@ pub fn denial<'a>(
     let destination = address.ip();
     let port = address.port();
 
-    // Behind a ClusterIP, the gateway cannot know which workload gets the connection, so it fails
-    // closed.
-    if workloads.is_undecidable(destination, &snapshot.settings.mesh_root_namespace) {
-        return Some(MeshDecision {
-            allowed: false,
-            policy: None,
-            reason: DecisionReason::Undecidable,
-        });
-    }
-
     // For clients without a mesh identity, policies see the gateway's edge identity, if it applies
     // to this connection.
     let hop = snapshot.edge_hop(link, destination, namespace);
@@ -164,12 +154,12 @@ pub fn denial<'a>(
             None,
         )
     };
-    let policies = || {
+    let reached = || {
         workloads
-            .at(destination, namespace)
-            .iter()
-            .flat_map(|workload| workload.policies.policies())
+            .reached_by(address, namespace)
+            .map(|(_, workload)| &workload.policies)
     };
+    let policies = || reached().flat_map(|policies| policies.policies());
 
     // Without `client`, the lowest IPv4 address is the first of the samples below.
     let mut decision = decide(client.unwrap_or(Ipv4Addr::UNSPECIFIED.into()));
@@ -178,8 +168,7 @@ pub fn denial<'a>(
     }
 
     // Policies with HTTP attributes deny a connection as a whole, but may allow its requests.
-    let mut at_address = workloads.at(destination, namespace).iter();
-    if at_address.any(|workload| workload.policies.reads_requests())
+    if reached().any(|policies| policies.reads_requests())
         && !decision.policy.is_some_and(is_peer_authentication)
     {
         return None;

@@ -177,7 +177,11 @@ impl Ztunnel {
 fn matches(policy: &Authorization, connection: &ConnectionAttributes<'_>) -> bool {
     policy.groups.iter().any(|group| {
         group.rules.iter().all(|rule| {
-            let mut stated = rule.matches.iter().filter(|one| **one != Match::default());
+            let is_deny = policy.action == i32::from(Action::Deny);
+            let mut stated = rule
+                .matches
+                .iter()
+                .filter(|one| is_deny || **one != Match::default());
             rule.matches.is_empty() || stated.any(|one| holds(one, connection))
         })
     })

@@ -10,7 +10,7 @@ use portcullis_snapshot::routing::hosts::{HostConfig, Route, RoutePolicy};
 use portcullis_sources::sites::inheritance::CHALLENGES;
 use portcullis_store::objects::foreign_policy::{PolicyPurpose, TargetSelection};
 use portcullis_store::objects::gateway::load_balancer::{SERVICE_TYPE, SOURCE_RANGES, is_internal};
-use portcullis_store::objects::{Gateway, Kind};
+use portcullis_store::objects::{Gateway, Kind, Membership, PolicyAction};
 use portcullis_store::routes::RouteSet;
 
 use super::{annotations, hosts};
@@ -22,6 +22,7 @@ pub(super) fn changes(examined: &OfflineGateway) -> Vec<Diagnostic> {
     for diagnostic in &examined.diagnostics {
         if let Some(object) = &diagnostic.object
             && let Some(message) = of_stricter_guard(diagnostic)
+                .or_else(|| of_mesh_object(examined, object, diagnostic))
                 .or_else(|| of_unenforced_guard(examined, object, diagnostic))
         {
             found.push(changed(examined, object.clone(), message));
@@ -96,6 +97,69 @@ pub(super) fn of_revocation_lists(host: &HostConfig) -> Option<&'static str> {
         "the clients of a CA that has no CRL are now admitted. To require a CRL from each CA, put \
          the lists into ca.crl",
     )
+}
+
+/// Describes how the mesh policies for the backends of `route` have changed.
+pub(super) fn of_mesh(examined: &OfflineGateway, route: &Route) -> Vec<&'static str> {
+    let snapshot = &examined.compiled.snapshot;
+    let workloads = &snapshot.workloads;
+    let mut found = Vec::new();
+    for key in route.backends() {
+        if workloads
+            .route_waypoint(&key.service)
+            .is_some_and(|it| !it.exists)
+        {
+            found.push("the Service has no waypoint, so its policies deny single requests instead of closing the route");
+        }
+
+        let endpoints = snapshot
+            .clusters
+            .get(key)
+            .into_iter()
+            .flat_map(|it| it.endpoints.iter());
+        for address in endpoints
+            .map(|it| it.policy_address().ip())
+            .filter(|_| workloads.has_policies())
+        {
+            if workloads.services.contains_key(&address) {
+                found.push("the policies of the Service's pods decide, instead of any policy closing the route");
+            }
+            for pod in examined.store.pods_at(&address) {
+                found.extend(match pod.membership {
+                    Membership::Usual => None,
+                    Membership::Sidecar => Some("the policies of a pod with a sidecar are evaluated with their HTTP attributes"),
+                    Membership::Outside => Some("policies without a selector no longer reach a pod that has opted out of the mesh"),
+                });
+            }
+        }
+    }
+    found
+}
+
+/// Describes the change if `diagnostic` is about a policy or a Service of the mesh.
+fn of_mesh_object(
+    examined: &OfflineGateway,
+    object: &ObjectRef,
+    diagnostic: &Diagnostic,
+) -> Option<String> {
+    let settings = &examined.compiled.snapshot.settings;
+    let has_changed = match diagnostic.reason {
+        // Version 0.7 closed these routes exactly if it had a mesh port.
+        Reason::IngressBypassesWaypoint => {
+            settings.mesh_port.or(settings.hbone_port).is_some()
+                == (diagnostic.effect == Effect::Unguarded)
+        }
+        Reason::UnsupportedValue if object.kind == Kind::AuthorizationPolicy => {
+            let mut policies = examined.store.authorization_policies().active();
+            policies.any(|it| {
+                it.metadata.name == object.id
+                    && it.action == PolicyAction::Deny
+                    && it.targets.is_none()
+            })
+        }
+        _ => false,
+    };
+    has_changed.then(|| diagnostic.message().to_string())
 }
 
 /// Version 0.7 sent neither `X-Forwarded-Uri` nor `X-Forwarded-Method` to an `auth-url`.

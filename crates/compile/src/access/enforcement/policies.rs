@@ -11,13 +11,13 @@ use portcullis_store::objects::foreign_policy::{
 };
 use portcullis_store::objects::reference_grant::Referent;
 use portcullis_store::objects::{
-    AuthorizationPolicy, Kind, Metadata, ObjectName, PolicyAction, PolicyRule, ServicePortRef,
+    AuthorizationPolicy, Kind, ObjectName, PolicyAction, PolicyRule, ServicePortRef,
 };
 use portcullis_store::routes::gateway::ObjectKey;
 
 use super::{Dependency, EnforcementCheck, UnenforcedGuard};
 use crate::access::fail_closed::GuardTarget;
-use crate::mesh::waypoint_labels::{INGRESS_USE_WAYPOINT, USE_WAYPOINT, ingress_uses_waypoint};
+use crate::mesh::waypoint_labels::{INGRESS_USE_WAYPOINT, ingress_uses_waypoint};
 use crate::mesh::waypoints::has_waypoint;
 
 impl EnforcementCheck<'_> {
@@ -82,7 +82,7 @@ impl EnforcementCheck<'_> {
             if policy.dry_run || policy.action == PolicyAction::Audit {
                 continue;
             }
-            unbound.extend(self.check_missing_waypoints(policy));
+            unbound.extend(self.check_rules_for_visitors(policy));
 
             let mut targets = references(policy.targets.as_deref().unwrap_or_default());
             let label = |key: &str| policy.selector.get(key).map(String::as_str);
@@ -97,7 +97,7 @@ impl EnforcementCheck<'_> {
 
         let mut gaps = unbound;
         for (kind, metadata, targets) in stated {
-            if !is_replaced(metadata) {
+            if !metadata.is_replaced() {
                 let policy = ObjectRef::new(kind, &metadata.name);
                 gaps.extend(self.check_mesh_policy(&policy, &targets));
             }
@@ -105,12 +105,17 @@ impl EnforcementCheck<'_> {
         gaps
     }
 
-    /// Returns one unenforced guard for each targeted Service that has routes which no waypoint
-    /// applies the policy to.
-    fn check_missing_waypoints(&mut self, policy: &AuthorizationPolicy) -> Vec<UnenforcedGuard> {
+    /// Warns about each targeted Service whose routes skip a rule that could apply to visitors. As in
+    /// Istio, such rules are for the clients of the waypoint, so nothing fails closed.
+    fn check_rules_for_visitors(&mut self, policy: &AuthorizationPolicy) -> Vec<UnenforcedGuard> {
         let name = &policy.metadata.name;
-        let can_deny =
-            policy.action != PolicyAction::Allow && (policy.refused || !policy.rules.is_empty());
+        let mut rules = policy.rules.iter();
+        if policy.action == PolicyAction::Allow
+            || policy.metadata.is_replaced()
+            || !rules.any(PolicyRule::reads_token_or_remote_ip)
+        {
+            return Vec::new();
+        }
 
         let mut gaps = Vec::new();
         for target in policy.targets.iter().flatten() {
@@ -122,47 +127,26 @@ impl EnforcementCheck<'_> {
             let key = (Kind::Service, service.clone());
             self.depend_on(Dependency::Object(key.clone()));
             self.depend_on(Dependency::Listeners);
-            let label = ingress_uses_waypoint(self.store, service);
-            if !label.unwrap_or(can_deny) || is_replaced(&policy.metadata) {
-                continue;
-            }
-            let Some(mut targets) = self.targets(&key, None) else {
-                continue;
-            };
-
-            let exempt = format!("exempt the routes with the label {INGRESS_USE_WAYPOINT}=false");
-            let has_waypoint = has_waypoint(self.store, self.settings, service);
-            let message = if !has_waypoint {
-                format!(
-                    "Service {service} has no waypoint, so nothing enforces the policy for its \
-                     routes: name a working one in its {USE_WAYPOINT} label, replace the target \
-                     with a selector, or {exempt}."
-                )
-            } else if label.is_none()
-                && policy
-                    .rules
-                    .iter()
-                    .any(PolicyRule::reads_token_or_remote_ip)
+            if ingress_uses_waypoint(self.store, service).is_none()
+                && has_waypoint(self.store, self.settings, service)
+                && let Some(targets) = self.targets(&key, None)
             {
-                format!(
+                let message = format!(
                     "Rules on tokens and remote addresses do not apply to the routes to Service \
-                     {service}: label it with {INGRESS_USE_WAYPOINT}=true, or {exempt}."
-                )
-            } else {
-                continue;
-            };
-
-            let object = ObjectRef::new(Kind::AuthorizationPolicy, name);
-            let warning = Finding::warning(Reason::UnenforcedPolicy, message)
-                .with_effect(Effect::Unguarded)
-                .at(object, "spec.targetRefs");
-            let warning = self.with_hosts(warning, &targets);
-
-            // As in Istio, the rules are for the clients of the waypoint.
-            if has_waypoint {
-                targets.clear();
+                     {service}: label it with {INGRESS_USE_WAYPOINT}=true, or exempt the routes with \
+                     the value false."
+                );
+                let warning = Finding::warning(Reason::UnenforcedPolicy, message)
+                    .with_effect(Effect::Unguarded)
+                    .at(
+                        ObjectRef::new(Kind::AuthorizationPolicy, name),
+                        "spec.targetRefs",
+                    );
+                gaps.push(UnenforcedGuard::new(
+                    self.with_hosts(warning, &targets),
+                    Vec::new(),
+                ));
             }
-            gaps.push(UnenforcedGuard::new(warning, targets));
         }
         gaps
     }
@@ -398,11 +382,6 @@ impl EnforcementCheck<'_> {
         diagnostic.set_hosts(backends.flat_map(|it| it.hosts(self.store, self.gateways)));
         diagnostic
     }
-}
-
-pub(super) fn is_replaced(metadata: &Metadata) -> bool {
-    let value = metadata.annotations.get(REPLACED);
-    value.is_some_and(|value| value == "true")
 }
 
 fn references(targets: &[Referent]) -> Vec<ForeignPolicyTarget> {

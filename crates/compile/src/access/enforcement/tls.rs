@@ -5,7 +5,6 @@ use portcullis_store::objects::backend_tls_policy::TlsPolicyTarget;
 use portcullis_store::objects::gateway::ListenerSpec;
 use portcullis_store::objects::{Kind, ObjectName};
 
-use super::policies::is_replaced;
 use super::{Dependency, EnforcementCheck, UnenforcedGuard};
 use crate::access::fail_closed::GuardTarget;
 use crate::backends::backend_tls;
@@ -105,7 +104,7 @@ impl EnforcementCheck<'_> {
         let Some(policy) = self.store.gateways().tls_policy(name) else {
             return Vec::new();
         };
-        if is_replaced(&policy.metadata) {
+        if policy.metadata.is_replaced() {
             return Vec::new();
         }
 

@@ -1,8 +1,8 @@
 //! Compiles AuthorizationPolicies for connections.
 //!
 //! HTTP attributes cannot be evaluated for connections. An ALLOW policy loses each rule that uses
-//! one, while a DENY policy only loses the attribute. A DENY rule never matches if its `from`, its
-//! `to` or a `when` has no other attribute.
+//! one, while a DENY policy only loses the attribute. So a DENY rule without other attributes
+//! matches every connection.
 
 use std::collections::BTreeSet;
 
@@ -218,14 +218,14 @@ pub struct Acceptance {
     pub accepted: bool,
     /// The reason, or `None` if nothing is wrong.
     pub reason: Option<Reason>,
-    /// The problem, in istiod's exact words because tools search for them.
+    /// The problem. It starts with istiod's words, because tools search for them.
     pub message: String,
     /// The field that the diagnostic points to.
     field: &'static str,
 }
 
 impl Acceptance {
-    pub(super) fn of(policy: &AuthorizationPolicy) -> Self {
+    pub fn of(policy: &AuthorizationPolicy) -> Self {
         match policy.action {
             PolicyAction::Audit => Self::unsupported_action("AUDIT"),
             PolicyAction::Custom => Self::unsupported_action("CUSTOM"),
@@ -301,33 +301,16 @@ impl Acceptance {
 
 /// Describes the effect of ignoring HTTP attributes.
 fn consequence(policy: &AuthorizationPolicy) -> &'static str {
-    match policy.action {
-        PolicyAction::Deny if policy.rules.iter().any(can_match_connections) => {
-            "DENY policy with HTTP attributes is enforced without the HTTP rules. This will be \
-             more restrictive than requested."
-        }
-        PolicyAction::Deny => {
-            "After omitting unsupported HTTP attributes, this DENY policy has no enforceable rules \
-             at ztunnel and will have no effect. Deploy a waypoint proxy and use a targetRef to \
-             enforce this policy."
-        }
-        _ => {
-            "Within an ALLOW policy, rules matching HTTP attributes are omitted. This will be more \
-             restrictive than requested."
-        }
+    if policy.action == PolicyAction::Deny {
+        "In a DENY policy they match every connection, so a rule that has only HTTP attributes closes \
+         the ambient pods to all clients. To deny only those requests, give the policy targetRefs to a \
+         Service with a waypoint, and no selector."
+    } else {
+        "Within an ALLOW policy, rules matching HTTP attributes are omitted. This will be more \
+         restrictive than requested."
     }
 }
 
-/// Returns whether each part of `rule` still has an attribute once the HTTP attributes are omitted.
-fn can_match_connections(rule: &PolicyRule) -> bool {
-    let any_can_match = |terms: &[Term]| terms.is_empty() || terms.iter().any(has_tcp_attribute);
-    any_can_match(&rule.from) && any_can_match(&rule.to) && rule.when.iter().all(has_tcp_attribute)
-}
-
-fn has_tcp_attribute(term: &Term) -> bool {
-    term.iter()
-        .any(|clause| !matches!(clause.values, ClauseValues::Http(..)))
-}
 /// Returns the HTTP attributes in a rule, as written.
 fn http_attributes(rule: &PolicyRule) -> impl Iterator<Item = &str> {
     clauses(rule).filter_map(|clause| match &clause.values {

@@ -41,6 +41,8 @@ pub struct TargetedPolicy {
     pub tcp: Arc<MeshPolicy>,
     /// The DENY rules that say nothing of the source, which also apply to Ingresses and routes.
     pub for_routes: Option<Box<Self>>,
+    /// The policy for the routes of a Service that has no waypoint, where no token is verified.
+    pub without_waypoint: Option<Box<Self>>,
     /// Diagnostics that are only reported if one of this gateway's waypoints uses the policy.
     pub diagnostics: Vec<Diagnostic>,
 }
@@ -146,6 +148,7 @@ impl TargetedPolicy {
             http: Arc::new(compiler(TrafficKind::Http).compile(policy)),
             tcp: Arc::new(compiler(TrafficKind::Tcp).compile(policy)),
             for_routes: None,
+            without_waypoint: None,
             diagnostics,
         }
     }
@@ -165,11 +168,31 @@ impl TargetedPolicy {
             part.rules.retain(PolicyRule::ignores_source);
             Box::new(Self::new(mesh, &part, principals))
         });
+        let without_waypoint = (!policy.metadata.is_replaced())
+            .then(|| Box::new(Self::new(mesh, &without_tokens(policy), principals)));
         Self {
             for_routes,
+            without_waypoint,
             ..Self::new(mesh, policy, principals)
         }
     }
+}
+
+/// Marks the attributes of tokens as ones that cannot be evaluated.
+fn without_tokens(policy: &AuthorizationPolicy) -> AuthorizationPolicy {
+    let mut policy = policy.clone();
+    for rule in &mut policy.rules {
+        for clause in rule.from.iter_mut().chain(&mut rule.when).flatten() {
+            if let ClauseValues::Http(
+                _,
+                values @ (HttpValues::TokenPrincipals(_) | HttpValues::Claim(..)),
+            ) = &mut clause.values
+            {
+                *values = HttpValues::Unsupported;
+            }
+        }
+    }
+    policy
 }
 
 /// Reads the `guard-path-variants` annotation. Only a correct `false` turns it off.
@@ -296,11 +319,15 @@ impl Compiler<'_> {
         };
 
         let values = match values {
-            // Remote IPs are compared with the connection's source, so they also work without a
-            // request.
-            HttpValues::RemoteIps(networks) => AttributeValues::SourceIps(
-                networks.iter().copied().map(canonical_network).collect(),
-            ),
+            HttpValues::RemoteIps(networks) => {
+                let networks = networks.iter().copied().map(canonical_network);
+                match self.traffic {
+                    TrafficKind::Tcp => AttributeValues::SourceIps(networks.collect()),
+                    TrafficKind::Http => AttributeValues::Request(
+                        [RequestMatch::RemoteIp(networks.collect(), effect)].into(),
+                    ),
+                }
+            }
             HttpValues::Unsupported => return None,
             // All remaining attributes need an HTTP request.
             _ if self.traffic == TrafficKind::Tcp => return None,
@@ -410,7 +437,7 @@ fn path_matches(
 }
 
 /// Returns a message for each pattern in `clause` that no request can match.
-fn unmatchable(clause: &PolicyClause) -> impl Iterator<Item = String> {
+fn unmatchable(action: PolicyAction, clause: &PolicyClause) -> impl Iterator<Item = String> {
     type Check = fn(&str) -> Option<&'static str>;
 
     let (attribute, texts, check): (&str, &[String], Check) = match &clause.values {
@@ -419,8 +446,14 @@ fn unmatchable(clause: &PolicyClause) -> impl Iterator<Item = String> {
         ClauseValues::Http(_, HttpValues::Hosts(texts)) => ("host", texts, unmatchable_host),
         _ => ("", &[], |_| None),
     };
+    let denies = action.denies_if(clause.negated);
     texts.iter().filter_map(move |text| {
-        let why = check(text)?;
+        // A rule that denies a method also denies it in upper case.
+        let why = if denies {
+            check(&text.to_ascii_uppercase())
+        } else {
+            check(text)
+        }?;
         Some(format!(
             "the {attribute} {} matches no request: {why}",
             quoted(text)
@@ -515,7 +548,10 @@ fn diagnose(policy: &AuthorizationPolicy) -> Vec<Diagnostic> {
         found.push(warning("spec.rules", &message));
     }
 
-    for message in all_clauses.flat_map(unmatchable).take(MAX_REPORTED) {
+    for message in all_clauses
+        .flat_map(|it| unmatchable(policy.action, it))
+        .take(MAX_REPORTED)
+    {
         found.push(warning("spec.rules", &message));
     }
     found

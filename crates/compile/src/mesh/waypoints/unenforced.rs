@@ -48,7 +48,8 @@ impl TargetedObjects<'_> {
             .service(service)
         {
             Some(_) => format!(
-                "Service {service} has no waypoint: set the {} label",
+                "Service {service} has no waypoint, so clients in the mesh skip the policy: name a \
+                 working one in its {} label",
                 super::USE_WAYPOINT
             ),
             None => format!("Service {service} does not exist: correct the target"),
@@ -75,7 +76,7 @@ impl TargetedObjects<'_> {
         self.report_policies(&[WaypointTarget::Service(service.clone())], || {
             format!(
                 "Service {service} has no ClusterIP, so its clients bypass the waypoint: give it \
-                 one, or replace the target with a selector"
+                 one"
             )
         })
     }

@@ -9,6 +9,8 @@ use portcullis_snapshot::mesh::workloads::DestinationWorkload;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 
+use portcullis_snapshot::mesh::workloads::AddressedService;
+
 use super::*;
 
 const NAMESPACE: &str = "app";
@@ -176,9 +178,14 @@ fn denies_service_addresses_with_policies() {
     let guard = registry.register(plain());
     let mut open = snapshot(1, false);
     let service = "10.96.0.1".parse().unwrap();
-    open.workloads
-        .services
-        .insert(service, [Arc::from("shop")].into());
+    open.workloads.services.insert(
+        service,
+        [AddressedService {
+            namespace: "shop".into(),
+            endpoints: Box::default(),
+        }]
+        .into(),
+    );
     assert!(
         authorize(&guard, &open, "10.96.0.1:80").is_ok(),
         "there are no policies"
@@ -194,22 +201,14 @@ fn denies_service_addresses_with_policies() {
             .reason,
         DecisionReason::Undecidable
     );
-    assert!(guarded.workloads.may_guard(service, "istio-system"));
-    assert!(
-        !guarded
-            .workloads
-            .may_guard("10.96.0.2".parse().unwrap(), "istio-system")
-    );
+    assert!(guarded.workloads.may_guard(service));
+    assert!(!guarded.workloads.may_guard("10.96.0.2".parse().unwrap()));
     assert!(
         snapshot(1, true)
             .workloads
-            .may_guard("10.0.0.1".parse().unwrap(), "istio-system")
+            .may_guard("10.0.0.1".parse().unwrap())
     );
-    assert!(
-        !open
-            .workloads
-            .may_guard("10.0.0.1".parse().unwrap(), "istio-system")
-    );
+    assert!(!open.workloads.may_guard("10.0.0.1".parse().unwrap()));
 }
 
 #[test]

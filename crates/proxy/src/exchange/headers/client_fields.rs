@@ -20,6 +20,9 @@ pub struct ClientFields {
     lines: Vec<u8>,
     /// The request comes from a trusted proxy.
     pub(super) is_proxied: bool,
+    /// The client's addresses according to proxies, whatever header rules do to the fields. Empty if
+    /// the connection's peer is the only one.
+    pub reported: Box<[IpAddr]>,
     /// If set, this replaces the client's scheme in the choice between HTTP and HTTPS to a backend.
     connection_has_tls: Option<bool>,
 }
@@ -57,6 +60,7 @@ impl ClientFields {
     fn with_fields(&self, fields: Vec<ClientField>) -> Self {
         Self {
             is_proxied: self.is_proxied,
+            reported: self.reported.clone(),
             connection_has_tls: self.connection_has_tls,
             ..Self::from_fields(fields)
         }

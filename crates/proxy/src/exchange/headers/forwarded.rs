@@ -108,6 +108,7 @@ impl ForwardedInfo {
 
         let mut fields = ClientFields::new(client, chain.as_ref().unwrap_or(client), port, https);
         fields.is_proxied = true;
+        fields.reported = self.client.into_iter().collect();
         fields
     }
 }

@@ -1,10 +1,11 @@
 //! Tokens at a waypoint (`RequestAuthentication`). An invalid token is rejected. A request without
-//! a token passes, and the policies decide.
+//! a token passes unless a rule requires one, and the policies decide.
 
 use std::rc::Rc;
 use std::sync::Arc;
 
-use http::{HeaderName, HeaderValue};
+use http::header::{ACCESS_CONTROL_REQUEST_METHOD, ORIGIN};
+use http::{HeaderName, HeaderValue, Method};
 use portcullis_base::clock;
 use portcullis_base::message::Request;
 use portcullis_snapshot::access::tokens::{MeshTokens, TokenUsage};
@@ -47,6 +48,7 @@ pub async fn verify_request(
 
     let mut fields = Vec::new();
     let mut removed = Vec::new();
+    let mut accepted_by = None;
     if let Some(token) = found.token {
         // A cached result only counts if its rule reads the token from where this request has it.
         let cached = pipeline
@@ -69,6 +71,17 @@ pub async fn verify_request(
         }
         fields = valid.fields.clone();
         *claims = Some(valid.claims.clone());
+        accepted_by = Some(valid.rule);
+    }
+
+    // A browser sends no credentials with a CORS preflight.
+    let mut rules = tokens.rules.iter().enumerate();
+    if rules.any(|(rule, (_, usage))| usage.is_required && accepted_by != Some(rule))
+        && !is_preflight(request)
+    {
+        return Err(RuleOutcome::Challenge(invalid(
+            &"a required token is missing",
+        )));
     }
 
     // `prepare` removes all fields that can carry a token. Any that the backend should still get,
@@ -80,6 +93,13 @@ pub async fn verify_request(
     fields
         .extend(kept.filter_map(|name| Some((name.clone(), request.headers().get(name)?.owned()))));
     Ok(fields)
+}
+
+fn is_preflight(request: &Request<RequestBody>) -> bool {
+    let headers = request.headers();
+    request.method() == Method::OPTIONS
+        && headers.contains(ORIGIN)
+        && headers.contains(ACCESS_CONTROL_REQUEST_METHOD)
 }
 
 /// A request's single token, and where it was found.

@@ -38,6 +38,7 @@ pub fn describe(
             .to_ascii_lowercase(),
         path: RequestPath::new(request.uri().path()),
         headers,
+        clients: client_fields.reported.clone(),
         claims: request.extensions().get().cloned(),
     });
 }
@@ -86,7 +87,8 @@ fn tokens_of_pods(snapshot: &Snapshot, cluster: &Cluster) -> Option<Arc<MeshToke
         return None;
     }
     let namespace = &cluster.key.service.namespace;
-    let addresses = cluster.endpoints.iter().map(|it| it.policy_address().ip());
-    let mut workloads = addresses.flat_map(|address| snapshot.workloads.at(address, namespace));
-    workloads.find_map(|workload| workload.policies.tokens.clone())
+    let addresses = cluster.endpoints.iter().map(|it| it.policy_address());
+    let mut workloads =
+        addresses.flat_map(|address| snapshot.workloads.reached_by(address, namespace));
+    workloads.find_map(|(_, workload)| workload.policies.tokens.clone())
 }

@@ -2,10 +2,12 @@
 
 use std::iter::once;
 use std::net::IpAddr;
+use std::rc::Rc;
 
 use portcullis_base::fields::Fields;
 use portcullis_base::ip::is_private;
 
+use crate::exchange::headers::client_fields::ClientFields;
 use crate::exchange::headers::forwarded::{
     ForwardedInfo, forwarded_https, forwarded_info, is_trusted, listed_addresses,
 };
@@ -103,6 +105,17 @@ impl ClientAddress {
         let unknown = IpAddr::from([255; 4]);
         let claimed = self.unverified.iter();
         once(self.client).chain(claimed.map(move |claimed| claimed.unwrap_or(unknown)))
+    }
+
+    /// Passes the unverified addresses on to the mesh policies.
+    #[inline]
+    pub fn add_unverified(&self, about_client: Rc<ClientFields>) -> Rc<ClientFields> {
+        if self.unverified.is_empty() {
+            return about_client;
+        }
+        let mut copy = about_client.and(&[]);
+        copy.reported = self.iter().collect();
+        Rc::new(copy)
     }
 
     /// Whether `holds` is true for every address.

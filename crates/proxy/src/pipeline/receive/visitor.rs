@@ -184,11 +184,12 @@ impl<'a> Visitor<'a> {
             fields.insert(Known::Host, authority);
         }
 
-        connection.client_fields(
+        let about_client = connection.client_fields(
             self.authority,
             self.forwarded.as_deref(),
             settings.compute_full_forwarded_for,
-        )
+        );
+        self.address.add_unverified(about_client)
     }
 
     #[inline]

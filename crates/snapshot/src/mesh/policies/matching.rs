@@ -14,7 +14,7 @@ use portcullis_base::work;
 use portcullis_tls::spiffe::SpiffeId;
 
 use super::{
-    AttributeValues, MeshCondition, MeshMatch, MeshPolicy, MeshRule, MeshRuleGroup,
+    AttributeValues, MeshAction, MeshCondition, MeshMatch, MeshPolicy, MeshRule, MeshRuleGroup,
     PeerServiceAccount, RequestAttributes, RequestMatch, StringMatch,
 };
 
@@ -36,6 +36,8 @@ pub(super) struct PolicyGraph {
     /// Stored in reverse order, because a branch refers to later ones, which must be built first.
     branches: Vec<GraphBranch>,
     first: GraphEdge,
+    /// The action of the policy that is being added.
+    action: MeshAction,
 }
 
 #[derive(Clone, Debug)]
@@ -99,6 +101,7 @@ impl PolicyGraph {
         let mut branches = Self::default();
         let mut next = GraphEdge::Nothing;
         for (at, policy) in policies.iter().enumerate().rev() {
+            branches.action = policy.action;
             let found = GraphEdge::Policy(u32::try_from(at).unwrap_or(u32::MAX));
             next = match shared.0.get(&Arc::as_ptr(policy).addr()) {
                 Some(graph) => branches.branch(GraphBranch {
@@ -199,7 +202,8 @@ impl PolicyGraph {
     }
 
     fn match_(&mut self, one: &MeshMatch, yes: GraphEdge, no: GraphEdge) -> GraphEdge {
-        if one.conditions.is_empty() {
+        // An empty match stands for HTTP attributes, which count against the client.
+        if one.conditions.is_empty() && self.action == MeshAction::Allow {
             no
         } else {
             let mut conditions: Vec<&MeshCondition> = one.conditions.iter().collect();

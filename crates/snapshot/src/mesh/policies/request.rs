@@ -1,9 +1,11 @@
 //! Conditions on HTTP requests, which a waypoint evaluates.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
 use http::{HeaderName, Method};
+use ipnet::IpNet;
 use portcullis_base::fields::Fields;
 use portcullis_base::work;
 use portcullis_snippets::readings::{PossibleValues, field_lines};
@@ -23,6 +25,9 @@ pub struct RequestAttributes {
     pub authority: String,
     pub path: RequestPath,
     pub headers: Fields,
+    /// The addresses that an allowlist would check: the client's, and any that an untrusted proxy
+    /// reports.
+    pub clients: Box<[IpAddr]>,
     /// The claims of the token that a RequestAuthentication has verified.
     pub claims: Option<Arc<JwtClaims>>,
 }
@@ -156,6 +161,7 @@ pub enum RequestMatch {
         value: StringMatch,
         effect: MatchEffect,
     },
+    RemoteIp(Arc<[IpNet]>, MatchEffect),
     /// The token's `ISSUER/SUBJECT`.
     TokenPrincipal(StringMatch, MatchEffect),
     /// The string at this path in the token's claims, or any string in the list at that path.
@@ -201,6 +207,7 @@ impl RequestMatch {
             Self::Header { name, .. } => {
                 name.as_str().len() + 3 * request.headers.lookup_cost(name)
             }
+            Self::RemoteIp(networks, _) => 10 * networks.len() * request.clients.len(),
             Self::TokenPrincipal(..) => 300,
             Self::Claim(path, _) => 100 * path.len(),
         };
@@ -226,6 +233,17 @@ impl RequestMatch {
                 value,
                 effect,
             } => header_matches(value, *effect, &request.headers, name),
+            Self::RemoteIp(networks, effect) => {
+                let is_listed = |client: &IpAddr| {
+                    networks
+                        .iter()
+                        .any(|it| it.contains(&client.to_canonical()))
+                };
+                match effect {
+                    MatchEffect::Denies => request.clients.iter().any(is_listed),
+                    MatchEffect::Allows => request.clients.iter().all(is_listed),
+                }
+            }
             Self::TokenPrincipal(principal, effect) => request
                 .claims
                 .as_ref()
@@ -318,6 +336,7 @@ impl fmt::Display for RequestMatch {
             Self::Path(path, _) => write!(f, "path {path}"),
             Self::PathTemplate(template, _) => write!(f, "path /{}", template.0.join("/")),
             Self::Header { name, value, .. } => write!(f, "header {name}: {value}"),
+            Self::RemoteIp(networks, _) => write!(f, "remote address in {networks:?}"),
             Self::TokenPrincipal(principal, _) => write!(f, "request principal {principal}"),
             Self::Claim(path, value) => write!(f, "claim {}: {value}", path.join(".")),
         }

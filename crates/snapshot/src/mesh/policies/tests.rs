@@ -174,6 +174,7 @@ fn a_request_that_takes_too_much_work_is_denied() {
             })
             .collect();
         let request = RequestAttributes {
+            clients: [[10, 0, 0, 5].into()].into(),
             method: http::Method::GET,
             authority: "a".into(),
             path: RequestPath::new("/"),

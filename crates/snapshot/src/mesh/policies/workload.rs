@@ -77,20 +77,23 @@ impl PolicySet {
     /// Resolves a workload's policies: the global ones, its namespace's, and the ones that `keys`
     /// refers to. Keys without a matching policy are dangling.
     pub fn workload(&self, namespace: &str, keys: &[ObjectName]) -> WorkloadPolicies {
-        self.selected_workload(namespace, &[], keys)
+        self.selected_workload(Some(namespace), &[], keys)
     }
 
     /// Resolves the policies of a workload in `namespace`: the global ones, the namespace's, the
-    /// groups whose selector matches it, and the ones that it refers to by `keys`.
+    /// groups whose selector matches it, and the ones that it refers to by `keys`. Without a
+    /// `namespace`, it is outside the mesh, and gets only the last two.
     pub fn selected_workload(
         &self,
-        namespace: &str,
+        namespace: Option<&str>,
         selecting: &[&PolicyGroup],
         keys: &[ObjectName],
     ) -> WorkloadPolicies {
-        let unselected = [&self.global]
-            .into_iter()
-            .chain(self.by_namespace.get(namespace));
+        let unselected = namespace.into_iter().flat_map(|namespace| {
+            [&self.global]
+                .into_iter()
+                .chain(self.by_namespace.get(namespace))
+        });
         let groups = unselected.clone().chain(selecting.iter().copied());
         let listed = keys.iter().filter_map(|key| self.listed.get(key));
 
@@ -117,7 +120,9 @@ impl PolicySet {
         };
 
         // A reference to a missing policy is kept, so that the decision can fail closed.
-        let dangling = keys.iter().filter(|key| !self.can_resolve(key, namespace));
+        let dangling = keys
+            .iter()
+            .filter(|key| !self.can_resolve(key, namespace.unwrap_or_default()));
         WorkloadPolicies {
             dangling: dangling.cloned().collect(),
             ..workload
@@ -496,8 +501,8 @@ impl fmt::Display for DecisionReason {
             Self::Revoked => "the client certificate was revoked",
             Self::Untrusted => "the client certificate expired or is no longer trusted",
             Self::Undecidable => {
-                "the address belongs to a Service, so the policies of the workload cannot be \
-                 determined"
+                "the address belongs to a Service without endpoints, so the policies of the \
+                 workload cannot be determined"
             }
             Self::NodeProxy => {
                 "the port belongs to the proxy of the workload, which accepts only tunnels"

@@ -94,7 +94,7 @@ const JWT_RULE: Shape = map!(Close:
     used("jwks_uri", WORD),
     used("outputClaimToHeaders", List(&map!(Close: required("header", Text), required("claim", Text)))),
     used("outputPayloadToHeader", Text),
-    unsupported("presence"),
+    used("presence", Text),
     used("spaceDelimitedClaims", TEXTS),
     harmless("timeout", Shape::Any),
 );

@@ -16,11 +16,9 @@ fn the_status_describes_which_parts_are_enforced() {
                         a waypoint proxy to enforce HTTP rules. ";
     const ALLOW: &str = "Within an ALLOW policy, rules matching HTTP attributes are omitted. This will be more \
                          restrictive than requested.";
-    const DENY: &str = "DENY policy with HTTP attributes is enforced without the HTTP rules. This will be more \
-                        restrictive than requested.";
-    const INERT: &str = "After omitting unsupported HTTP attributes, this DENY policy has no enforceable rules \
-                         at ztunnel and will have no effect. Deploy a waypoint proxy and use a targetRef to \
-                         enforce this policy.";
+    const DENY: &str = "In a DENY policy they match every connection, so a rule that has only HTTP attributes \
+                        closes the ambient pods to all clients. To deny only those requests, give the policy \
+                        targetRefs to a Service with a waypoint, and no selector.";
     let l4 = "{to: [{operation: {ports: ['80']}}]}";
     let l7 = "{to: [{operation: {methods: [GET]}}]}";
     let mixed = "{to: [{operation: {ports: ['80'], methods: [GET]}}]}";
@@ -29,11 +27,11 @@ fn the_status_describes_which_parts_are_enforced() {
     for (action, rules, tail) in [
         ("ALLOW", l7.to_owned(), ALLOW),
         ("ALLOW", format!("{l7}, {l4}"), ALLOW),
-        ("DENY", l7.to_owned(), INERT),
+        ("DENY", l7.to_owned(), DENY),
         ("DENY", mixed.to_owned(), DENY),
         ("DENY", format!("{l7}, {l4}"), DENY),
         ("DENY", format!("{{}}, {l7}"), DENY),
-        ("DENY", from_and_methods.to_owned(), INERT),
+        ("DENY", from_and_methods.to_owned(), DENY),
     ] {
         let acceptance = acceptance(&format!("{{action: {action}, rules: [{rules}]}}")).unwrap();
         assert!(acceptance.accepted, "{action} {rules}");

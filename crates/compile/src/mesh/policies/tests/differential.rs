@@ -22,7 +22,13 @@ fn matches(policy: &Value, connection: &ConnectionAttributes<'_>) -> bool {
     entries(&policy["groups"]).any(|group| {
         entries(&group["rules"]).all(|rule| {
             entries(&rule["matches"]).count() == 0
-                || entries(&rule["matches"]).any(|one| match_holds(one, connection))
+                || entries(&rule["matches"]).any(|one| {
+                    if *one == json!({}) {
+                        policy["action"] == "DENY"
+                    } else {
+                        match_holds(one, connection)
+                    }
+                })
         })
     })
 }
@@ -52,16 +58,15 @@ fn match_holds(one: &Value, connection: &ConnectionAttributes<'_>) -> bool {
         other => panic!("{other}"),
     };
     let fields = one.as_object().unwrap();
-    !fields.is_empty()
-        && fields
-            .iter()
-            .all(|(name, values)| match name.strip_prefix("not") {
-                Some(name) => {
-                    let name = format!("{}{}", name[..1].to_lowercase(), &name[1..]);
-                    entries(values).all(|entry| !attribute(&name, entry))
-                }
-                None => entries(values).any(|entry| attribute(name, entry)),
-            })
+    fields
+        .iter()
+        .all(|(name, values)| match name.strip_prefix("not") {
+            Some(name) => {
+                let name = format!("{}{}", name[..1].to_lowercase(), &name[1..]);
+                entries(values).all(|entry| !attribute(&name, entry))
+            }
+            None => entries(values).any(|entry| attribute(name, entry)),
+        })
 }
 
 /// Compares bit by bit.

@@ -38,7 +38,10 @@ fn shared_groups_decide_like_one_graph() {
         ];
         let policies = compiled(&yaml.concat());
         let listed = ["listed301", "app300"].map(|name| ObjectName::new("foo", name));
-        let workload = policies.resolve("foo", &policies.references("foo", &app_a(), &listed));
+        let workload = policies.resolve(
+            "foo",
+            &policies.references("foo", &app_a(), &listed, Default::default()),
+        );
         let allowed = |port: &u16| workload.decide(&connection(None, *port)).allowed;
         let ports: Vec<_> = [100, 101, 200, 201, 300, 301, 400]
             .into_iter()

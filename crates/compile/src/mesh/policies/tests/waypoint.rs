@@ -58,6 +58,7 @@ fn at_api(policies: &CompiledPolicies) -> Vec<&TargetedPolicy> {
 fn allows(policies: &CompiledPolicies, request: &str) -> bool {
     let (mut client, mut port, mut is_http) = (Some(id("new.td/ns/web/sa/app")), 80, true);
     let mut http = RequestAttributes {
+        clients: [[10, 0, 0, 5].into()].into(),
         method: http::Method::GET,
         authority: "api".into(),
         path: RequestPath::new("/"),
