@@ -10,7 +10,6 @@ use portcullis_compile::verifies_backend;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::access::authentication::AuthRule;
 use portcullis_snapshot::access::oidc::EMAIL_DOMAIN;
-use portcullis_snapshot::mesh::mesh_services::Waypoint;
 use portcullis_snapshot::routing::hosts::{HostConfig, Route};
 use portcullis_snapshot::routing::route_policy::RoutePolicy;
 use portcullis_sources::origins::FileOrigins;

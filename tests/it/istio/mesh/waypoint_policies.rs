@@ -209,7 +209,7 @@ fn excluded_paths_cover_case_and_trailing_slash() {
 fn methods_and_hosts_that_match_no_request_are_reported() {
     let backend = Backend::echo();
     let it = Services::before(backend.address(), &[]);
-    let rule = "to: [{operation: {methods: [delete, M-SEARCH, 'P*'], notMethods: ['GET,PUT'], \
+    let rule = "to: [{operation: {methods: [delete, M-SEARCH, 'P*'], notMethods: ['GET,PUT', head], \
                 hosts: ['http://api', bücher.example, 'API:80', '*.example']}}]";
     it.apply(&[
         WAYPOINT,

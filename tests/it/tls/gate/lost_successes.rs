@@ -78,6 +78,7 @@ fn a_wrong_backend_is_named_but_not_the_refusals_that_an_edit_asks_for() {
     let sites = |a: &str, b: &str| format!("kind: Sites\nsites:\n  {A}: {a}\n  {B}: {b}\n");
     let first = right_port.to_string();
     let gateway = Setup::new()
+        .setting("local-ca: true")
         .named("sites.yaml", &sites(&first, &first))
         .start();
     let statuses = || [A, B].map(|host| gateway.tls_client(host).get(host, "/").status);

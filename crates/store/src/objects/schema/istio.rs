@@ -4,9 +4,7 @@
 use super::Shape::{Bool, Entries, List, Text};
 use super::formats::{KIND, METADATA, NAME_OR_EMPTY, SELECTING_LABELS, TEXTS, WORD};
 use super::formats::{by_port, document};
-use super::{
-    Kind, Map, Shape, UnknownKeyPolicy, harmless, map, required, target, unsupported, used,
-};
+use super::{Kind, Map, Shape, UnknownKeyPolicy, harmless, map, required, target, used};
 
 pub(super) fn for_kind(kind: Kind) -> Option<Shape> {
     Some(match kind {

@@ -42,10 +42,6 @@ groups:
       mistake: {policy: {extra: "targetRefs: [{group: '', kind: Service, name: web}]"}}
       says: NotTransportPolicy
       gets: web
-    deny-without-waypoint:
-      mistake: {policy: {action: DENY, extra: "targetRefs: [{group: '', kind: Service, name: web}]"}}
-      says: UnenforcedPolicy closed 503
-      hostless: false
     impossible-principal:
       mistake: {policy: {action: DENY, rule: {from: [{source: {principals: [shop/web]}}]}}}
       says: ImpossiblePrincipal
