@@ -569,6 +569,7 @@ DIR/b.yaml
     fn exit_code_is_1_with_errors() {
         let folder = tempfile::tempdir().unwrap();
         let check = || Check {
+            local_ca: false,
             paths: vec![folder.path().into()],
             cluster: None,
             upgrade: false,
