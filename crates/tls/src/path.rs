@@ -132,6 +132,11 @@ impl Trust {
         }
     }
 
+    /// Whether an outdated list rejects the certificates of its CA. In the mesh, it stays in effect.
+    fn needs_current_lists(&self) -> bool {
+        self.needs_lists || self.profile == Profile::Edge
+    }
+
     pub fn has_optional_lists(&self) -> bool {
         !self.needs_lists && !self.lists.is_empty()
     }

@@ -1,11 +1,13 @@
 //! `/api/v1/renewal`: what `portcullis certs undo` and `certs accept` must write for a host, and where.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, Effect, Reason};
 use portcullis_base::names::HostPattern;
+use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::state_files;
 use portcullis_certs::lifetime::ValiditySummary;
@@ -15,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::issuance::{find_listener, host_name};
 use super::query::{ApiRejection, Query};
 use crate::monitor::configuration::Configuration;
+use crate::monitor::history::TrafficHistory;
 use crate::monitor::problem::date;
 use crate::monitor::repairs::Repairs;
 use crate::{AdminState, to_json};
@@ -24,14 +27,18 @@ pub struct RenewalState {
     pub served: Vec<ServedVersion>,
     /// The host has a previous certificate because of a rejection.
     pub is_undone: bool,
-    pub undo: Option<RenewalRequest>,
-    pub accept: Option<RenewalRequest>,
+    /// A host can have a certificate for each key type, so there can be several requests.
+    pub undo: Vec<RenewalRequest>,
+    pub accept: Vec<RenewalRequest>,
     /// Why a renewal is held.
     pub hold: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
 pub struct ServedVersion {
+    /// As in [`RenewalRequest::source`].
+    pub name: (String, String),
+    /// The Secret or file, in words.
     pub source: String,
     pub serial: String,
     pub issuer: String,
@@ -73,39 +80,29 @@ pub fn renewal(state: &AdminState, query: &Query, now: Timestamp) -> Result<Stri
     let mut bindings = Vec::from_iter(entry.into_iter().flat_map(|it| it.iter()));
     bindings.retain(|it| it.certificate.secret.is_some() && it.certificate.pair.covers(&host));
 
-    // With several key types, the one with a warning is meant, or else the one that was renewed last.
-    let mut renewals = Vec::from_iter(bindings.iter().map(|it| &*it.certificate));
-    renewals.sort_by_key(|it| (configuration.flaw_of(it).is_some(), it.pair.not_before));
-    let undo = renewals.iter().rev().find_map(|served| {
-        let secret = served.secret.as_ref()?;
-        match Repairs(configuration).undo_plan(&host, served, Some(&observed.history), now) {
-            Some(plan) => Some(request(
-                configuration,
-                secret,
-                plan.serials,
-                Some(&plan.previous.pair.serial),
-            )),
-            None => {
-                configuration.flaw_of(served)?;
-                Some(request(
-                    configuration,
-                    secret,
-                    vec![served.pair.serial.to_string()],
-                    None,
-                ))
-            }
-        }
-    });
+    let undo = undo_requests(configuration, &host, &bindings, &observed.history, now);
 
     let view = state.view();
     let about_host = |found: &&Diagnostic| concerns(found, &host, &bindings);
     let findings = Vec::from_iter(view.diagnostics.iter().filter(about_host));
-    let acceptable = findings.iter().find_map(|found| found.repair.acceptable());
-    let accept = acceptable.or_else(|| {
+    let hold = findings
+        .iter()
+        .find(|found| found.effect == Effect::KeptPrevious)
+        .map(|found| found.message());
+
+    let mut acceptable = BTreeMap::from_iter(
         bindings
             .iter()
-            .find_map(|it| rejected_serial(configuration, it))
-    });
+            .filter_map(|it| open_serial(configuration, it)),
+    );
+    acceptable.extend(
+        findings
+            .iter()
+            .filter_map(|found| found.repair.acceptable()),
+    );
+    let accept = acceptable
+        .into_iter()
+        .map(|(secret, serial)| request(configuration, secret, vec![serial.into()], Some(serial)));
 
     Ok(to_json(&RenewalState {
         served: bindings
@@ -116,40 +113,86 @@ pub fn renewal(state: &AdminState, query: &Query, now: Timestamp) -> Result<Stri
             .iter()
             .any(|it| it.rejection.is_some() && it.hold.is_some()),
         undo,
-        accept: accept.map(|(secret, serial)| {
-            request(configuration, secret, vec![serial.into()], Some(serial))
-        }),
-        hold: findings
-            .into_iter()
-            .find(|found| found.effect == Effect::KeptPrevious)
-            .map(Diagnostic::message),
+        accept: accept.collect(),
+        hold,
     }))
+}
+
+fn undo_requests(
+    configuration: &Configuration,
+    host: &HostPattern,
+    bindings: &[&CertificateBinding],
+    history: &TrafficHistory,
+    now: Timestamp,
+) -> Vec<RenewalRequest> {
+    // If one of the host's certificates is in doubt, the renewals of the others are not meant. That
+    // also keeps a repeated command from going back further.
+    let has_warning =
+        |binding: &CertificateBinding| configuration.flaw_of(&binding.certificate).is_some();
+    let is_any_doubtful = bindings
+        .iter()
+        .any(|it| it.rejection.is_some() || has_warning(it));
+
+    let mut requests = Vec::new();
+    for binding in bindings.iter().filter(|it| it.rejection.is_none()) {
+        let served = &binding.certificate;
+        let Some(secret) = served
+            .secret
+            .as_ref()
+            .filter(|_| has_warning(binding) || !is_any_doubtful)
+        else {
+            continue;
+        };
+        match Repairs(configuration).undo_plan(host, served, Some(history), now) {
+            Some(plan) => requests.push(request(
+                configuration,
+                secret,
+                plan.serials,
+                Some(&plan.previous.pair.serial),
+            )),
+            None if has_warning(binding) => requests.push(request(
+                configuration,
+                secret,
+                vec![served.pair.serial.to_string()],
+                None,
+            )),
+            None => {}
+        }
+    }
+    requests
 }
 
 /// A diagnostic lists only its first hosts, so the others are recognized by their Secret.
 fn concerns(found: &Diagnostic, host: &HostPattern, bindings: &[&CertificateBinding]) -> bool {
-    let Some(secret) = found.repair.replaced_secret() else {
-        return false;
-    };
-    found.hosts.contains(host)
-        || bindings
-            .iter()
-            .any(|it| it.certificate.secret.as_ref() == Some(secret))
+    let replaced = found.repair.replaced_secret();
+    let own = found
+        .object
+        .as_ref()
+        .filter(|it| it.kind == Kind::Secret)
+        .map(|it| &it.id);
+    let mut secrets = bindings
+        .iter()
+        .filter_map(|it| it.certificate.secret.as_ref());
+    replaced.is_some() && found.hosts.contains(host)
+        || secrets.any(|it| replaced.or(own) == Some(it))
 }
 
-/// Returns the certificate that an earlier undo has rejected. Accepting it takes that back.
-fn rejected_serial<'a>(
+/// Returns the certificate that an undo has rejected, or the served one while an undo is possible.
+/// Accepting it ends both.
+fn open_serial<'a>(
     configuration: &Configuration,
     binding: &'a CertificateBinding,
 ) -> Option<(&'a ObjectName, &'a str)> {
     let certificate = &binding.certificate;
-    let serial = match &binding.rejection {
-        Some(rejection) => &rejection.serial,
-        None => {
-            Some(&certificate.pair.serial).filter(|_| is_rejected(configuration, certificate))?
-        }
-    };
-    Some((certificate.secret.as_ref()?, serial))
+    let secret = certificate.secret.as_ref()?;
+    if let Some(rejection) = &binding.rejection {
+        return Some((secret, &rejection.serial));
+    }
+
+    let has_predecessor =
+        binding.hold.is_none() && !configuration.predecessors.of(secret).is_empty();
+    (has_predecessor || is_rejected(configuration, certificate))
+        .then_some((secret, &certificate.pair.serial))
 }
 
 fn is_rejected(configuration: &Configuration, certificate: &ServedCertificate) -> bool {
@@ -164,6 +207,7 @@ fn served_version(
 ) -> ServedVersion {
     let pair = &certificate.pair;
     ServedVersion {
+        name: certificate.secret.as_ref().map(parts).unwrap_or_default(),
         source: certificate
             .secret
             .iter()
@@ -185,7 +229,6 @@ fn request(
     result: Option<&str>,
 ) -> RenewalRequest {
     let settings = &configuration.snapshot.settings;
-    let parts = |name: &ObjectName| (name.namespace.to_string(), name.name.to_string());
     let place = if !settings.source.capabilities().api_server {
         let folder = state_files::folder(settings.state_dir.as_deref()).ok();
         folder
@@ -203,4 +246,8 @@ fn request(
         result: result.map(Into::into),
         place,
     }
+}
+
+fn parts(name: &ObjectName) -> (String, String) {
+    (name.namespace.to_string(), name.name.to_string())
 }

@@ -17,6 +17,7 @@ pub enum FileContents {
         key: KeyId,
         fingerprint: Fingerprint,
         count: usize,
+        is_self_issued: bool,
     },
     Key(KeyId),
     /// Certificates and a private key, which may be invalid.
@@ -71,6 +72,16 @@ impl FileContents {
         }
     }
 
+    pub fn is_self_issued(&self) -> bool {
+        matches!(
+            self,
+            Self::Certificates {
+                is_self_issued: true,
+                ..
+            }
+        )
+    }
+
     /// Like [`Self::of`], but ignores a private key, which is slow to parse.
     pub fn certificates(bytes: &[u8]) -> Option<Self> {
         let converted = encoding::to_pem(bytes, KeyPairPart::Certificate);
@@ -90,6 +101,7 @@ impl FileContents {
             key,
             fingerprint: Fingerprint::from(sha256([&**der])),
             count: ders.len(),
+            is_self_issued: leaf.subject() == leaf.issuer(),
         })
     }
 }

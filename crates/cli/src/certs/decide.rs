@@ -3,13 +3,14 @@
 
 mod places;
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use clap::Args;
-use portcullis_admin::RenewalState;
+use portcullis_admin::{RenewalRequest, RenewalState};
 use portcullis_base::text::printable;
 use portcullis_store::decisions::Decision;
 
@@ -63,36 +64,43 @@ impl DecideArgs {
 
 impl Command {
     fn undo(&self) -> anyhow::Result<Vec<RenewalState>> {
-        let states = self.states()?;
-        // Repeating the command must not go back further.
-        if states.iter().all(|state| state.is_undone) {
-            return Ok(states);
-        }
+        let mut states = self.states()?;
 
-        let requests = states.iter().filter_map(|state| state.undo.as_ref());
-        let Some(request) = requests.max_by_key(|it| (it.result.is_some(), it.serials.len()))
-        else {
+        // For each source, follow the replica that knows the longest way back.
+        let mut all = Vec::from_iter(states.iter().flat_map(|state| state.undo.clone()));
+        all.sort_by_key(|it| (it.result.is_some(), it.serials.len()));
+        let requests = BTreeMap::from_iter(all.iter().map(|it| (&it.source, it)));
+
+        if requests.is_empty() && !states.iter().all(|state| state.is_undone) {
             match states.iter().find_map(|state| state.hold.as_ref()) {
                 Some(hold) => bail!("the gateway holds it already: {}", printable(hold)),
                 None => bail!(LOST),
             }
-        };
+        }
 
+        // Those that can fail come last, so that the others are undone anyway.
+        let (certain, uncertain): (Vec<_>, Vec<_>) =
+            requests.into_values().partition(|it| it.result.is_some());
+        for request in certain.into_iter().chain(uncertain) {
+            states = self.reject(request)?;
+        }
+        Ok(states)
+    }
+
+    fn reject(&self, request: &RenewalRequest) -> anyhow::Result<Vec<RenewalState>> {
         let list = SerialList::open(Decision::Reject, request, &self.args.target)?;
         let earlier = list.add(&request.serials)?;
-        let serves_rejected = |state: &RenewalState| {
-            state
-                .served
-                .iter()
-                .any(|it| request.serials.contains(&it.serial))
+        let is_pending = |state: &RenewalState| {
+            let mut served = state.served.iter().filter(|it| it.name == request.source);
+            served.any(|it| request.serials.contains(&it.serial))
         };
 
         // Without a predecessor, the gateway needs no time to check one.
         let has_failed = |state: &RenewalState| {
             request.result.is_none() && state.served.iter().any(|it| it.is_rejected)
         };
-        let states = self.wait(|state| !serves_rejected(state) || has_failed(state))?;
-        if states.iter().any(serves_rejected) {
+        let states = self.wait(|state| !is_pending(state) || has_failed(state))?;
+        if states.iter().any(is_pending) {
             list.write(earlier)?;
             bail!(LOST);
         }
@@ -100,26 +108,29 @@ impl Command {
     }
 
     fn accept(&self) -> anyhow::Result<Vec<RenewalState>> {
-        let states = self.states()?;
-        let Some(request) = states.iter().find_map(|state| state.accept.as_ref()) else {
-            return match states.iter().find_map(|state| state.hold.as_ref()) {
-                Some(hold) => bail!("no client would work with it: {}", printable(hold)),
-                None => Ok(states),
-            };
-        };
+        let mut states = self.states()?;
+        let all = states.iter().flat_map(|state| state.accept.clone());
+        let requests = BTreeMap::from_iter(all.map(|it| (it.source.clone(), it)));
 
-        SerialList::open(Decision::Accept, request, &self.args.target)?.add(&request.serials)?;
-        self.wait(|state| {
-            let is_open = state
-                .accept
-                .as_ref()
-                .is_some_and(|it| it.serials == request.serials);
-            !is_open
-                && state
-                    .served
+        for request in requests.values() {
+            SerialList::open(Decision::Accept, request, &self.args.target)?
+                .add(&request.serials)?;
+            states = self.wait(|state| {
+                let is_open = state
+                    .accept
                     .iter()
-                    .any(|it| request.serials.contains(&it.serial))
-        })
+                    .any(|it| it.source == request.source && it.serials == request.serials);
+                !is_open
+                    && state
+                        .served
+                        .iter()
+                        .any(|it| request.serials.contains(&it.serial))
+            })?;
+        }
+        if let Some(hold) = states.iter().find_map(|state| state.hold.as_ref()) {
+            bail!("no client would work with it: {}", printable(hold));
+        }
+        Ok(states)
     }
 
     fn wait(&self, is_done: impl Fn(&RenewalState) -> bool) -> anyhow::Result<Vec<RenewalState>> {

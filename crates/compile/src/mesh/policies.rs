@@ -84,7 +84,7 @@ pub struct PolicyReferences {
     pub(super) at_gateway: Vec<ObjectName>,
     /// The RequestAuthentications whose tokens those policies can read.
     pub(super) authentications: Vec<ObjectName>,
-    pub(super) membership: Membership,
+    membership: Membership,
 }
 
 /// Converts Istio's objects to flat policies.
@@ -105,7 +105,7 @@ pub fn compile_policies(
         selections: SelectorIndex::default(),
         refused: BTreeSet::new(),
         set: PolicySet::default(),
-        at_gateway: GatewayPolicies::default(),
+        at_gateway: GatewayPolicies::new(mesh),
         targeted: BTreeMap::new(),
         targeted_graphs: SharedGraphs::default(),
         acceptances: BTreeMap::new(),
@@ -184,7 +184,7 @@ impl CompiledPolicies {
             self.diagnostics.push(diagnostic);
         }
         self.acceptances.insert(name.clone(), acceptance);
-        self.at_gateway.add(mesh, policy);
+        self.at_gateway.add(policy);
 
         let Some(compiled) = authorization::compile(mesh, policy) else {
             return;
@@ -328,32 +328,28 @@ impl CompiledPolicies {
             .iter()
             .filter_map(|first| self.selections.of(first));
         let groups: Vec<_> = selections.map(|selection| &selection.group).collect();
-        let in_mesh = (references.membership != Membership::Outside).then_some(namespace);
-        let workload = self
+        let mut workload = self
             .set
-            .selected_workload(in_mesh, &groups, &references.keys);
-        if references.at_gateway.is_empty() {
-            return workload;
+            .selected_workload(namespace, &groups, &references.keys);
+        if references.membership == Membership::Outside {
+            workload = workload.only_selected();
         }
 
-        let names = references.at_gateway.iter();
-        let fuller: Vec<_> = names
-            .filter_map(|it| self.at_gateway.get(it, namespace, references.membership))
-            .collect();
-        self.set.replacing(&workload, &fuller)
+        let fuller = self.at_gateway.compile(references, namespace, &workload);
+        if fuller.is_empty() {
+            workload
+        } else {
+            self.set.replacing(&workload, &fuller)
+        }
     }
 
-    /// Returns the policies of a workload that the gateway evaluates as a waypoint does. `root` is
-    /// the mesh's root namespace.
+    /// Returns the policies of a workload that the gateway evaluates as a waypoint does.
     pub(super) fn at_gateway(
         &self,
-        root: &str,
         namespace: &str,
         labels: &BTreeMap<String, String>,
-        membership: Membership,
     ) -> Vec<ObjectName> {
-        self.at_gateway
-            .selecting(root, namespace, labels, membership)
+        self.at_gateway.selecting(namespace, labels)
     }
 
     pub(super) fn reads_requests(&self) -> bool {

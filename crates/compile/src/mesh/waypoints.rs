@@ -250,20 +250,26 @@ impl WaypointState {
                 found.extend(targeted.unenforced_at_service(input.store, service));
             }
 
-            let for_routes = match (label, &waypoint) {
+            // A waypoint that is missing may be a broken one of this gateway, so its policies stay.
+            let closes = input.settings.has_strict_guards() && !input.settings.is_nginx();
+            let is_other = matches!(waypoint.as_deref(), Some(Waypoint::Other));
+            let gateway = named_waypoint(input.store, service)
+                .and_then(|it| input.store.gateways().gateway(&it));
+            let is_foreign = exists && gateway.is_some();
+            if label == Some(true) && is_other && has_routes(input.store, service) {
+                found.push(other_waypoint_required(service, closes));
+            }
+
+            let for_routes = match (label, is_other) {
                 (Some(false), _) => None,
-                (Some(true), Some(other)) if matches!(**other, Waypoint::Other) => {
-                    let closes = input.settings.has_strict_guards() && !input.settings.is_nginx();
-                    if has_routes(input.store, service) {
-                        found.push(other_waypoint_required(service, closes));
-                    }
-                    closes.then(|| other.clone())
-                }
+                (Some(true), true) if closes => waypoint.clone(),
+                (Some(true), true) if is_foreign => None,
+                (Some(true), true) => in_place_of_waypoint(policies, service, true),
                 _ if !exists => in_place_of_waypoint(policies, service, label.is_some()),
                 (Some(true), _) => waypoint.clone(),
                 (None, _) => denying,
             };
-            publish_for_routes(input.store, service, for_routes, exists, out);
+            publish_for_routes(input.store, service, for_routes, exists && !is_other, out);
             publish_binding(input, service, waypoint, found, out);
         }
     }
@@ -596,7 +602,7 @@ fn other_waypoint_required(service: &ObjectName, closes: bool) -> Diagnostic {
         ("bypass its waypoint", Effect::Unguarded)
     };
     let message = format!(
-        "{INGRESS_USE_WAYPOINT} is only supported for this gateway's waypoints, so Ingresses and \
+        "{INGRESS_USE_WAYPOINT} is only supported for working waypoints of this gateway, so Ingresses and \
          routes to this Service {consequence}: restrict them with annotations, then set the label to \
          false on the Service"
     );

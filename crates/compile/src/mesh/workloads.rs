@@ -262,9 +262,7 @@ impl WorkloadTable {
         labels: &BTreeMap<String, String>,
     ) {
         let root = &self.mesh.root_namespace;
-        references.at_gateway =
-            self.policies
-                .at_gateway(root, namespace, labels, references.membership);
+        references.at_gateway = self.policies.at_gateway(namespace, labels);
         if !references.at_gateway.is_empty() {
             references.authentications = self.authentications.selecting(root, namespace, labels);
         }

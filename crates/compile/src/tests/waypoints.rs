@@ -142,7 +142,7 @@ fn ingress_use_waypoint_applies_a_waypoint_that_may_deny() {
         ("web", true, Some("true"), Some("false"), false),
         ("envoy", false, None, Some("true"), true),
         ("web", false, None, Some("true"), false),
-        ("none", true, None, Some("true"), false),
+        ("none", true, None, Some("true"), true),
     ] {
         let labels =
             |value: Option<&str>| value.map_or(json!({}), |value| json!({ INGRESS: value }));
@@ -160,11 +160,10 @@ fn ingress_use_waypoint_applies_a_waypoint_that_may_deny() {
             .workloads
             .route_waypoint(&ObjectName::new("a", "web"))
             .is_some();
-        let is_reported = !messages(&world, "IngressBypassesWaypoint").is_empty();
-        assert_eq!(
-            (applies, is_reported),
-            (expected, waypoint == "envoy"),
-            "{of_namespace:?} {of_service}"
+        assert_eq!(applies, expected, "{of_namespace:?} {of_service}");
+        assert!(
+            messages(&world, "IngressBypassesWaypoint").is_empty(),
+            "no route uses the Service"
         );
     }
 

@@ -89,7 +89,11 @@ impl UnpairedFiles {
         let is_copy = pairs
             .chain([first])
             .any(|pair| pair.contents.leaf() == Some(leaf));
-        first.key_file.as_deref().filter(|_| !is_copy)
+        let is_placeholder = half.contents.is_self_issued() && !first.contents.is_self_issued();
+        first
+            .key_file
+            .as_deref()
+            .filter(|_| !is_copy && !is_placeholder)
     }
 
     /// Returns the file that is served instead of `half`: the first one with the longest chain for

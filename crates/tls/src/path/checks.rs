@@ -229,8 +229,8 @@ impl<'a> PathValidator<'a> {
             Err(error @ (ChainError::Revoked | ChainError::BadList | ChainError::TooComplex)) => {
                 Err(error)
             }
-            // Where lists are optional, a missing or outdated one rejects no certificate.
-            _ if !self.trust.needs_lists => Ok(NO_EXPIRY),
+            Err(ChainError::NoList) if !self.trust.needs_lists => Ok(NO_EXPIRY),
+            _ if !self.trust.needs_current_lists() => Ok(NO_EXPIRY),
             // An intermediate in the bundle needs no list: many roots are offline, and their lists
             // are not available. No issuer is assumed to be offline while a configured list has not
             // been downloaded yet (`awaits_list`).

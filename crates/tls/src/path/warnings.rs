@@ -55,7 +55,7 @@ impl Trust {
 
         // The remaining warnings are about clients that no list covers. That only matters if lists
         // are required, and a delta list never covers any.
-        if !self.needs_lists || list.is_delta {
+        if !self.needs_current_lists() || list.is_delta {
             return None;
         }
 

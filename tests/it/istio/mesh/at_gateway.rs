@@ -52,6 +52,8 @@ fn before_pod(marks: &str, backend: &Backend) -> Mesh {
 #[test]
 fn only_what_cannot_be_evaluated_is_left_to_a_sidecar() {
     const SNI: &str = "when: [{key: connection.sni, values: [a]}]";
+    const TOKEN: &str = "from: [{source: {requestPrincipals: ['*']}}]";
+    const NO_TOKEN: &str = "from: [{source: {notRequestPrincipals: ['*']}}]";
     const ANONYMOUS: &str = "from: [{source: {notPrincipals: ['*']}}]";
     let backend = Backend::echo();
     let mesh = before_pod(SIDECAR, &backend);
@@ -61,6 +63,8 @@ fn only_what_cannot_be_evaluated_is_left_to_a_sidecar() {
         (CUSTOM, ADMIN.into(), [200, 200]),
         ("DENY", format!("{ADMIN}, {SNI}"), [200, 200]),
         ("ALLOW", format!("{ADMIN}, {SNI}"), [403, 200]),
+        ("DENY", NO_TOKEN.into(), [200, 200]),
+        ("ALLOW", TOKEN.into(), [403, 403]),
         // The sidecar would see the gateway as the source.
         ("DENY", format!("{ADMIN}, {SNI}, {ANONYMOUS}"), [200, 403]),
     ] {
@@ -68,6 +72,11 @@ fn only_what_cannot_be_evaluated_is_left_to_a_sidecar() {
         let found = ["/", "/admin"].map(|path| status(&mesh, "a.example", path));
         assert_eq!(found, expected, "{action} {rule}");
     }
+
+    // The provider logs the visitor in, and adds the token.
+    let login = authorization_rule(CUSTOM, "").replace("name: a,", "name: login,");
+    mesh.enforce(&(login + &authorization_rule("ALLOW", TOKEN)));
+    assert_eq!(status(&mesh, "a.example", "/"), 200);
 }
 
 #[test]
@@ -77,6 +86,10 @@ fn only_a_selector_reaches_a_pod_that_has_opted_out() {
     let deny = authorization_rule("DENY", "");
     let strict = peer_authentication("STRICT");
     let selector = "selector: {matchLabels: {app: web}}, ";
+    let for_monitoring = authorization("ALLOW", WEB).replace(
+        "a, namespace: default}\nspec: {",
+        &format!("b}}\nspec: {{{selector}"),
+    );
 
     for (marks, without_selector) in [
         (OPTED_OUT, 200),
@@ -99,6 +112,12 @@ fn only_a_selector_reaches_a_pod_that_has_opted_out() {
             (strict.replace(selector, ""), without_selector),
             (deny.replace("spec: {", &format!("spec: {{{selector}")), 403),
             (strict.clone(), 403),
+            (for_monitoring.clone(), 403),
+            (
+                for_monitoring.clone()
+                    + &authorization_rule("ALLOW", "to: [{operation: {methods: [GET]}}]"),
+                200,
+            ),
         ] {
             mesh.enforce(&policy);
             assert_eq!(
@@ -210,6 +229,57 @@ fn a_request_authentication_with_a_selector_supplies_the_claims() {
         assert_eq!(mesh.plain().ask(request).status, expected);
     }
     assert_eq!(status(&mesh, "a.example", "/"), 403);
+}
+
+#[test]
+fn a_client_cannot_supply_the_header_that_a_selectors_rule_writes() {
+    let (backend, issuer) = (Backend::echo(), Issuer::start());
+    let mesh = Mesh::before(backend.address(), &[]);
+    let rule = json!({"issuer": issuer.url, "jwks": issuer.key_set(), "outputClaimToHeaders": [{"header": "x-user", "claim": "sub"}]});
+    let authentication = json!({
+        "apiVersion": "security.istio.io/v1", "kind": "RequestAuthentication",
+        "metadata": {"name": "tokens"}, "spec": {"jwtRules": [rule]},
+    });
+    let allow = authorization_rule(
+        "ALLOW",
+        "when: [{key: 'request.headers[x-user]', values: [ann]}]",
+    );
+    mesh.enforce(&format!("{allow}---\n{authentication}\n"));
+
+    let ask = |field: &str| {
+        mesh.plain().ask(format!(
+            "GET / HTTP/1.1\r\nHost: a.example\r\n{field}\r\n\r\n"
+        ))
+    };
+    assert_eq!(ask("X-User: ann").status, 403);
+    assert_eq!(
+        ask(&format!(
+            "Authorization: Bearer {}",
+            issuer.token(json!({}))
+        ))
+        .status,
+        200
+    );
+    assert!(
+        backend.only_request().field("authorization").is_some(),
+        "a sidecar needs the token"
+    );
+}
+
+#[test]
+fn a_broken_waypoint_keeps_its_policies_without_strict_guards() {
+    let backend = Backend::echo();
+    let it = Services::before(backend.address(), &["strict-guards: false"]);
+    let ingress = Ingress::new("api", "api.example").path("Prefix", "/", "api");
+    let service = it.api(
+        &format!("{LABEL}, istio.io/ingress-use-waypoint: 'true'"),
+        "http",
+    );
+    for waypoint in [WAYPOINT, &WAYPOINT.replace("15008", "15009"), ""] {
+        it.apply(&[waypoint, &service, &deny_admin(), &ingress.yaml()]);
+        let found = ["/", "/admin"].map(|path| status(&it.mesh, "api.example", path));
+        assert_eq!(found, [200, 403], "{waypoint}");
+    }
 }
 
 #[test]

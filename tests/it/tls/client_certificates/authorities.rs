@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use portcullis_base::clock::now;
 use portcullis_testing::backend::Backend;
 use portcullis_testing::certificates::{Authority, PemPair};
 use portcullis_testing::eventually;
@@ -59,6 +60,26 @@ fn a_list_among_the_certificates_revokes_only_what_it_names() {
         assert_eq!(edge.connect_as(A, &partner).get(A, "/").status, expected);
         assert_eq!(edge.connect_as(A, &revoked).get(A, "/").status, 400);
     }
+}
+
+#[test]
+fn an_expired_list_among_the_certificates_rejects_the_clients_of_its_ca() {
+    let (root, other, backend) = (
+        Authority::new("root"),
+        Authority::new("other"),
+        Backend::echo(),
+    );
+    let expired = root.revocation_list_valid(&[], now() - 7200, now() - 3600);
+    let edge = Edge::before(&backend)
+        .authorities(&(root.pem() + &other.pem() + &expired))
+        .host(A, &[("secret", "ca")])
+        .start();
+    let status = |authority| {
+        edge.connect_as(A, &client(authority, "partner"))
+            .get(A, "/")
+            .status
+    };
+    assert_eq!([status(&root), status(&other)], [400, 200]);
 }
 
 #[test]

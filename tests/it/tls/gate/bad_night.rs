@@ -5,6 +5,7 @@ use std::fs;
 
 use fastrand::Rng;
 use portcullis_base::clock::now;
+use portcullis_certs::keys::KeyPairAlgorithm;
 use portcullis_testing::certificates::{Authority, PemPair};
 use portcullis_testing::client::Client;
 use portcullis_testing::eventually;
@@ -178,6 +179,45 @@ fn accept_releases_a_hold_and_gives_up_the_way_back() {
         assert_cannot_undo(&gateway, &source.host(), "has no previous certificate");
     }
     eventually("no problem", || gateway.reasons().is_empty());
+}
+
+#[test]
+fn both_commands_cover_each_key_type_of_a_host() {
+    const HOST: &str = "shop.example";
+    let (old, new) = (Pki::new(), Pki::new());
+    let write = |gateway: &Gateway, pki: &Pki, serial| {
+        for algorithm in [KeyPairAlgorithm::EcdsaP256, KeyPairAlgorithm::Rsa] {
+            let pair = pki
+                .first
+                .leaf(&[HOST])
+                .algorithm(algorithm)
+                .serial(serial)
+                .issue();
+            let file = format!("{algorithm:?}.pem");
+            gateway
+                .until_applied(|| gateway.write(&file, &(pair.certificates_pem() + &pair.key_pem)));
+        }
+    };
+    let gateway = sites::setup("").manifest(ingress(HOST, None)).start();
+    write(&gateway, &old, 0xa);
+    write(&gateway, &new, 0xb);
+
+    assert_eq!(
+        decide(&gateway, "undo", HOST).matches("serial 0a").count(),
+        2
+    );
+    assert_eq!(
+        decide(&gateway, "accept", HOST)
+            .matches("serial 0b")
+            .count(),
+        2
+    );
+    assert_cannot_undo(&gateway, HOST, "has no previous certificate");
+
+    // The answer to a leaked key has no warning.
+    write(&gateway, &new, 0xc);
+    decide(&gateway, "accept", HOST);
+    assert_cannot_undo(&gateway, HOST, "has no previous certificate");
 }
 
 #[test]

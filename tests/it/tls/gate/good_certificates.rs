@@ -67,6 +67,16 @@ fn a_renewal_under_another_name_finds_the_key_of_its_predecessor() {
         .named("shop.key", &first.key_pem)
         .start();
 
+    let key = rcgen::KeyPair::from_pem(&first.key_pem).unwrap();
+    let mut placeholder = rcgen::CertificateParams::new([HOST.to_owned()]).unwrap();
+    placeholder.not_before = time::OffsetDateTime::now_utc();
+    gateway.write(
+        "placeholder.crt",
+        &placeholder.self_signed(&key).unwrap().pem(),
+    );
+    let gateway = gateway.stop_and_start();
+    assert!(serves(&gateway, &first));
+
     gateway.write("shop-2027.crt", &renewed.certificates_pem());
     through_interruptions(gateway, |gateway, when| {
         eventually(when, || serves(gateway, &renewed))

@@ -6,6 +6,7 @@ use portcullis_settings::Settings;
 use portcullis_settings::flags::NGINX_CONTROLLER;
 use portcullis_settings::gateway_addresses::GatewayAddresses;
 use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::mesh::mesh_services::Waypoint;
 use portcullis_snapshot::routing::hosts::{HostConfig, Route, RoutePolicy};
 use portcullis_sources::sites::inheritance::CHALLENGES;
 use portcullis_store::objects::foreign_policy::{PolicyPurpose, TargetSelection};
@@ -39,6 +40,23 @@ pub(super) fn changes(examined: &OfflineGateway) -> Vec<Diagnostic> {
             let object = ObjectRef::new(Kind::Gateway, &gateway.metadata.name);
             found.push(changed(examined, object, message.into()));
         }
+    }
+
+    for (service, _) in examined
+        .compiled
+        .snapshot
+        .workloads
+        .route_waypoints
+        .iter()
+        .filter(|(_, it)| !it.exists && !matches!(*it.waypoint, Waypoint::Other))
+    {
+        let message = "the Service has no waypoint, so its policies decide each request instead of \
+                       closing its routes. They now also apply to TCP services and to auth-url";
+        found.push(changed(
+            examined,
+            ObjectRef::new(Kind::Service, service),
+            message.into(),
+        ));
     }
 
     found.extend(of_nginx_behavior(&examined.compiled.snapshot.settings));
@@ -105,13 +123,6 @@ pub(super) fn of_mesh(examined: &OfflineGateway, route: &Route) -> Vec<&'static 
     let workloads = &snapshot.workloads;
     let mut found = Vec::new();
     for key in route.backends() {
-        if workloads
-            .route_waypoint(&key.service)
-            .is_some_and(|it| !it.exists)
-        {
-            found.push("the Service has no waypoint, so its policies deny single requests instead of closing the route");
-        }
-
         let endpoints = snapshot
             .clusters
             .get(key)

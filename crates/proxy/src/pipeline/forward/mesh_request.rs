@@ -4,7 +4,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use http::header::HOST;
+use http::header::{HOST, HeaderName};
 use portcullis_base::message::Request;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::access::tokens::MeshTokens;
@@ -64,15 +64,22 @@ pub async fn verify_and_describe(
             request.extensions_mut().insert(claims);
         }
 
-        // A backend behind a waypoint trusts the fields that the waypoint writes. A selector's rules
-        // only supply claims, so an invalid token counts as none.
-        if of_waypoint.is_some() {
-            let fields = fields.map_err(|_| FailureReason::Denied(DecisionReason::Denied))?;
-            let headers = request.headers_mut();
-            headers.remove_if(|name| is_one_of(name, &tokens.reserved));
-            for (name, value) in fields {
-                headers.append(&name, value);
-            }
+        // Policies and backends trust the fields that the rules write. With a selector's rules, an
+        // invalid token counts as none, and the token stays for the pod.
+        if of_waypoint.is_some() && fields.is_err() {
+            return Err(FailureReason::Denied(DecisionReason::Denied).into());
+        }
+        let stays = |name: &HeaderName| of_waypoint.is_none() && tokens.consumed.contains(name);
+        let replaced = Vec::from_iter(tokens.reserved.iter().filter(|name| !stays(name)).cloned());
+
+        let headers = request.headers_mut();
+        headers.remove_if(|name| is_one_of(name, &replaced));
+        for (name, value) in fields
+            .into_iter()
+            .flatten()
+            .filter(|(name, _)| !stays(name))
+        {
+            headers.append(&name, value);
         }
     }
 

@@ -77,23 +77,20 @@ impl PolicySet {
     /// Resolves a workload's policies: the global ones, its namespace's, and the ones that `keys`
     /// refers to. Keys without a matching policy are dangling.
     pub fn workload(&self, namespace: &str, keys: &[ObjectName]) -> WorkloadPolicies {
-        self.selected_workload(Some(namespace), &[], keys)
+        self.selected_workload(namespace, &[], keys)
     }
 
     /// Resolves the policies of a workload in `namespace`: the global ones, the namespace's, the
-    /// groups whose selector matches it, and the ones that it refers to by `keys`. Without a
-    /// `namespace`, it is outside the mesh, and gets only the last two.
+    /// groups whose selector matches it, and the ones that it refers to by `keys`.
     pub fn selected_workload(
         &self,
-        namespace: Option<&str>,
+        namespace: &str,
         selecting: &[&PolicyGroup],
         keys: &[ObjectName],
     ) -> WorkloadPolicies {
-        let unselected = namespace.into_iter().flat_map(|namespace| {
-            [&self.global]
-                .into_iter()
-                .chain(self.by_namespace.get(namespace))
-        });
+        let unselected = [&self.global]
+            .into_iter()
+            .chain(self.by_namespace.get(namespace));
         let groups = unselected.clone().chain(selecting.iter().copied());
         let listed = keys.iter().filter_map(|key| self.listed.get(key));
 
@@ -120,9 +117,7 @@ impl PolicySet {
         };
 
         // A reference to a missing policy is kept, so that the decision can fail closed.
-        let dangling = keys
-            .iter()
-            .filter(|key| !self.can_resolve(key, namespace.unwrap_or_default()));
+        let dangling = keys.iter().filter(|key| !self.can_resolve(key, namespace));
         WorkloadPolicies {
             dangling: dangling.cloned().collect(),
             ..workload
@@ -226,6 +221,22 @@ impl WorkloadPolicies {
             size,
             for_requests: None,
             tokens: None,
+        }
+    }
+
+    /// Drops the policies without a selector. Those that allow stay beside a selector's ALLOW, because
+    /// they then only admit more.
+    #[must_use]
+    pub fn only_selected(&self) -> Self {
+        let is_selected = |it: &MeshPolicy| it.scope == MeshPolicyScope::WorkloadSelector;
+        let allows = |it: &MeshPolicy| it.action == MeshAction::Allow && !it.dry_run;
+        let keeps_allow = self.policies().any(|it| is_selected(it) && allows(it));
+        let kept = self
+            .policies()
+            .filter(|it| is_selected(it) || keeps_allow && allows(it));
+        Self {
+            dangling: self.dangling.clone(),
+            ..Self::new(kept.cloned())
         }
     }
 

@@ -27,8 +27,10 @@ impl Fixture {
     fn delete(&mut self, name: &str) {
         fs::remove_file(self.path(name)).unwrap();
         self.touch(name);
-        self.now += Duration::from_secs(1);
-        self.tick();
+        for seconds in [1, 3] {
+            self.now += Duration::from_secs(seconds);
+            self.tick();
+        }
     }
 
     fn refusal(&self) -> Option<&FolderRefusal> {

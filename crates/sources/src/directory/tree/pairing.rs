@@ -229,9 +229,10 @@ impl SingleFile {
         let contains = |text: &str| memchr::memmem::find(&self.bytes, text.as_bytes()).is_some();
         match self.half.contents {
             FileContents::Certificates { .. } => FileContents::names(&self.bytes).ok(),
-            // Other PEM blocks, such as DH parameters or a CRL, are no damaged certificate.
+            // Other PEM blocks, such as DH parameters or a CRL, are no damaged certificate. Neither is
+            // a lone `.key` file with a token or a ticket key.
             FileContents::Other if !contains("CERTIFICATE-----") && !has_key_block(&self.bytes) => {
-                contains("-----END ").then(Vec::new)
+                (contains("-----END ") || self.is_key_file && !self.had_pair).then(Vec::new)
             }
             _ => None,
         }

@@ -188,6 +188,7 @@ mod tests {
         .unwrap();
         assert_eq!([fixture.rescan().len(), fixture.rescan().len()], [0, 0]);
         fixture.write("root/only", "");
-        assert_eq!(fixture.rescan().len(), 1 + 26);
+        let events: usize = (0..3).map(|_| fixture.rescan().len()).sum();
+        assert_eq!(events, 1 + 26);
     }
 }

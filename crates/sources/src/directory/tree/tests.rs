@@ -15,6 +15,13 @@ fn tree(folder: &Path) -> Tree {
     tree
 }
 
+/// Lets a missing file count as deleted, and the edits that wait after that take effect.
+fn settle(tree: &mut Tree, now: Instant) {
+    for seconds in [1, 4] {
+        tree.tick(now + Duration::from_secs(seconds));
+    }
+}
+
 /// No event is sent for a file that is deleted from a replaced folder before the folder is watched.
 #[test]
 fn a_deletion_in_a_replaced_folder_is_detected() {
@@ -25,7 +32,7 @@ fn a_deletion_in_a_replaced_folder_is_detected() {
     tree.check_all(&places, CheckReason::IfChanged, now);
     fs::remove_file(folder.path().join("sub/a.yaml")).unwrap();
     tree.touch(&folder.path().join("sub"), now);
-    tree.tick(now + Duration::from_secs(1));
+    settle(&mut tree, now);
     let batch = tree.take_batch().unwrap();
     assert!(
         matches!(&*batch.events, [Event::Delete(Kind::ConfigMap, _)]),
@@ -52,7 +59,7 @@ fn folders_that_change_places_keep_their_objects() {
         }
         tree.touch(&at(arrived), now);
         tree.remove(&at(left), now);
-        tree.tick(now + Duration::from_secs(1));
+        settle(&mut tree, now);
         let events = tree.take_batch().unwrap().events;
         assert!(events.is_empty(), "{events:?}");
     }
@@ -85,6 +92,7 @@ fn a_duplicate_takes_over_when_it_becomes_readable() {
     tree.tick(now + Duration::from_secs(1));
     fs::rename(at(".away"), at("sub")).unwrap();
     tree.touch(&at("sub"), now + Duration::from_secs(1));
+    settle(&mut tree, now + Duration::from_secs(1));
     let batch = tree.take_batch().unwrap();
     let [Event::Apply(Object::ConfigMap(map))] = &*batch.events else {
         panic!("{:?}", batch.events)
@@ -106,7 +114,7 @@ fn a_file_that_is_renamed_and_edited_is_never_refused() {
     tree.remove(&folder.path().join("sub/a.yaml"), now);
     assert!(tree.take_batch().is_none());
 
-    tree.tick(now + Duration::from_secs(1));
+    settle(&mut tree, now);
     let batch = tree.take_batch().unwrap();
     assert!(batch.health.is_none() && batch.diagnostics.is_empty());
     let [Event::Apply(Object::ConfigMap(map))] = &*batch.events else {
@@ -257,7 +265,7 @@ fn a_refusal_ends_when_the_file_is_deleted() {
     assert_eq!(outcome(&mut tree), (Some(false), vec!["RefusedAfterCrash"]));
     fs::remove_file(&path).unwrap();
     tree.touch(&path, now);
-    tree.tick(now + Duration::from_secs(1));
+    settle(&mut tree, now);
     assert_eq!(outcome(&mut tree), (None, vec!["NoManifests"]));
     fs::write(&path, object.to_string()).unwrap();
     tree.touch(&path, now);

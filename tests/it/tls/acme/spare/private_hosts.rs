@@ -195,6 +195,7 @@ fn only_files_that_may_cover_a_host_delay_its_order() {
         .setting("acme-spare: true")
         .manifest("kind: Sites\nsites: {site.example: 1, a.corp.example: 1}")
         .named("dhparam.pem", parameters)
+        .named("api.key", "a token\n")
         .named("clients.crt", &company.pem())
         .named("corp.crt", &private(&company, "*.corp").certificates_pem())
         .named("empty.pem", "")

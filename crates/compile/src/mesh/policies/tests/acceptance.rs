@@ -78,7 +78,7 @@ fn the_status_describes_which_parts_are_enforced() {
 }
 
 #[test]
-fn rules_with_an_unsupported_http_condition_have_no_effect() {
+fn a_deny_rule_loses_its_http_condition() {
     let spec = "{action: DENY, rules: [{from: [{source: {principals: ['*']}}], when: [{key: connection.sni, values: [a]}]}]}";
     let policies = compiled(&policy(spec));
     assert!(
@@ -88,15 +88,12 @@ fn rules_with_an_unsupported_http_condition_have_no_effect() {
             .next()
             .unwrap()
             .message
-            .contains("will have no effect")
+            .contains("match every connection")
     );
     let peer = id("cluster.local/ns/app/sa/web");
-    assert!(
-        policies
-            .workload("foo", &app_a())
-            .decide(&connection(Some(&peer), 80))
-            .allowed
-    );
+    let workload = policies.workload("foo", &app_a());
+    assert!(!workload.decide(&connection(Some(&peer), 80)).allowed);
+    assert!(workload.decide(&connection(None, 80)).allowed);
 }
 
 #[test]
