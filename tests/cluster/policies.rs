@@ -310,7 +310,7 @@ fn writes_conditions_of_policies() {
         "{ action: DENY, rules: [{ from: [{ source: { namespaces: [bad] } }], to: [{ operation: { methods: [GET], ports: [\"80\"] } }] }] }",
     );
     policies.apply(
-        "inert",
+        "by-method",
         "{ action: DENY, rules: [{ to: [{ operation: { methods: [GET] } }] }] }",
     );
     policies.expect_condition("plain", "True Accepted 1 only the gateway");
@@ -322,10 +322,9 @@ fn writes_conditions_of_policies() {
     };
     let allow = "Within an ALLOW policy, rules matching HTTP attributes are omitted.";
     policies.expect_condition("allow", &(http("methods, paths") + allow));
-    let deny = "DENY policy with HTTP attributes is enforced without the HTTP rules.";
+    let deny = "In a DENY policy they match every connection";
     policies.expect_condition("deny", &(http("methods") + deny));
-    let inert = "After omitting unsupported HTTP attributes, this DENY policy has no enforceable rules at ztunnel";
-    policies.expect_condition("inert", &(http("methods") + inert));
+    policies.expect_condition("by-method", &(http("methods") + deny));
 
     policies.apply(
         "allow",

@@ -46,6 +46,13 @@ pub(super) fn start_ca(plane: &ControlPlane) -> Service {
 /// Starts a gateway on free ports, with the environment variables for the CA and the mesh. Also
 /// returns the CA's address and the HBONE port.
 pub(super) fn start_gateway(plane: &ControlPlane) -> (Gateway, String, u16) {
+    start_gateway_with(plane, &[])
+}
+
+pub(super) fn start_gateway_with(
+    plane: &ControlPlane,
+    more: &[(&str, &str)],
+) -> (Gateway, String, u16) {
     let (container, kubeconfig) = deployment(plane, "portcullis", "portcullis");
     let environment: Vec<Value> =
         serde_json::from_str(&expanded(&container["env"].to_string())).unwrap();
@@ -63,6 +70,7 @@ pub(super) fn start_gateway(plane: &ControlPlane) -> (Gateway, String, u16) {
         ("PORTCULLIS_MESH_PORT", &mesh),
         ("PORTCULLIS_HBONE_PORT", &hbone),
     ]);
+    variables.extend(more);
     (
         Gateway::start_with_variables(&kubeconfig, &variables, &[]),
         format!("localhost:{ca}"),

@@ -17,15 +17,18 @@ use serde_json::json;
 use tokio::runtime::Runtime;
 use tokio_rustls::TlsAcceptor;
 
-use super::installing::{install_chart, start_ca, start_gateway};
+use super::installing::{install_chart, start_ca, start_gateway_with};
 use super::waypoint::send;
 use super::{ControlPlane, Gateway, identity};
 use crate::chart::helm;
 use crate::policies::{apply_crds, apply_policy};
 
 const GUIDE: &str = include_str!("../../../docs/waypoint.md");
-const VALUES: &str = "ca.enabled=true,mesh.enabled=true,controller.config.use-forwarded-headers=true,\
-                      controller.config.proxy-real-ip-cidr=127.0.0.1/32";
+const VALUES: &str = "ca.enabled=true,mesh.enabled=true";
+const BEHIND_BALANCER: &[(&str, &str)] = &[
+    ("PORTCULLIS_USE_FORWARDED_HEADERS", "true"),
+    ("PORTCULLIS_PROXY_REAL_IP_CIDR", "127.0.0.1/32"),
+];
 /// Every pod answers with a key authorization, as the solver must.
 const ANSWER: &str = "HTTP/1.1 200 OK\r\nContent-Length: 49\r\n\r\ntoken.0123456789012345678901234567890123456789012";
 
@@ -262,7 +265,7 @@ fn each_step_of_the_guides_closes_only_what_it_names() {
     });
     let runtime = Runtime::new().unwrap();
     runtime.spawn(serve_tunnels(web, of_web));
-    let (gateway, _, hbone_port) = start_gateway(&plane);
+    let (gateway, _, hbone_port) = start_gateway_with(&plane, BEHIND_BALANCER);
     let mut mesh = Mesh {
         plane,
         runtime,
@@ -310,7 +313,7 @@ fn each_step_of_the_guides_closes_only_what_it_names() {
         &mesh.plane,
         &format!("{VALUES},mesh.edgeIdentity.enabled=true"),
     );
-    (mesh.gateway, _, mesh.hbone_port) = start_gateway(&mesh.plane);
+    (mesh.gateway, _, mesh.hbone_port) = start_gateway_with(&mesh.plane, BEHIND_BALANCER);
     mesh.expect("the edge identity", [200, 403], [200, 403]);
 
     apply_policy(
