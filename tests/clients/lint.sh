@@ -23,4 +23,4 @@ npm install --prefix "$tools" --no-save --silent --no-audit --no-fund typescript
 "$tools/node_modules/.bin/tsc" --noEmit --allowJs --checkJs --strict --target es2022 --module nodenext \
   --lib es2022,dom,dom.iterable,dom.asynciterable --typeRoots "$tools/node_modules/@types" --types node js/*.js js/node.mjs
 
-javac -Xlint:all -Werror -d "$tools/java" java/Client.java
+javac --release 25 -Xlint:all -Werror -d "$tools/java" java/Client.java

@@ -65,8 +65,8 @@ fn replicas_order_once_with_the_provided_permissions() {
 }
 
 #[test]
-#[ignore = "requires a control plane and Pebble: cargo xtask test cluster"]
-fn a_rollout_and_its_rollback_order_nothing_again() {
+#[ignore = "requires the previous release: cargo xtask test upgrade"]
+fn a_rollout_from_the_previous_release_and_back_orders_nothing_again() {
     let mut pebble = Pebble::new(required::tool_folder("pebble"));
     let plane = ControlPlane::shared();
     plane.namespace("rollout");
@@ -81,7 +81,7 @@ fn a_rollout_and_its_rollback_order_nothing_again() {
         "--settings",
         settings.to_str().unwrap(),
     ];
-    let program = required::earlier_program();
+    let program = required::previous_release();
     let earlier = || Gateway::start_program(&program, &kubeconfig, "rollout", &arguments);
     let current =
         || Gateway::start_with_variables(&kubeconfig, &[("POD_NAMESPACE", "rollout")], &arguments);

@@ -156,6 +156,38 @@ impl Site {
 }
 
 #[test]
+#[ignore = "requires the previous release: cargo xtask test upgrade"]
+fn replicas_share_their_holds_with_the_previous_release() {
+    let site = Site::new("hold-upgrade");
+    let (program, kubeconfig) = (crate::required::previous_release(), site.plane.kubeconfig());
+    let previous = || {
+        Gateway::start_program(
+            &program,
+            &kubeconfig,
+            site.namespace,
+            &["--watch-namespace=hold-upgrade"],
+        )
+    };
+
+    let mut old = previous();
+    site.renew(&site.bad);
+    until_fallbacks(&old, 1, true);
+    let new = site.replica(&[]);
+    old.end();
+    assert!(serves(&new, HOST, &site.good));
+
+    // Only this release stores the predecessor of a renewal with a warning.
+    let rotated = Authority::new("other root").leaf(&[HOST]).issue();
+    site.renew(&rotated);
+    eventually("the predecessor", || {
+        stored(site.plane, site.namespace).contains(r#""kind":"predecessor""#)
+    });
+    site.renew(&site.bad);
+    until_fallbacks(&new, 1, true);
+    assert!(serves(&previous(), HOST, &rotated));
+}
+
+#[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn stored_fallback_is_removed_with_its_hold() {
     let site = Site::new("hold-ends");

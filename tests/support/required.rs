@@ -35,7 +35,8 @@ pub fn program(name: &str, debian_packages: &str) -> PathBuf {
     found.unwrap_or_else(|| panic!("{name} is not installed: apt-get install {debian_packages}"))
 }
 
-/// Returns the release that rollback tests go back to: `EARLIER_PROGRAM`, or else this build.
-pub fn earlier_program() -> String {
-    env::var("EARLIER_PROGRAM").unwrap_or(env!("CARGO_BIN_EXE_portcullis").into())
+/// Returns the program of the previous release.
+#[track_caller]
+pub fn previous_release() -> String {
+    tool("previous-release").display().to_string()
 }

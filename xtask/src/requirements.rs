@@ -1,6 +1,7 @@
 //! The tasks' requirements other than Rust: system programs, and tools that scripts build.
 
 use std::os::unix::fs::MetadataExt;
+use std::process::Command;
 use std::{env, fs};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -9,6 +10,8 @@ pub enum SystemRequirement {
     Debian(&'static str, &'static str),
     /// A program on `PATH`, and how to get it.
     Other(&'static str, &'static str),
+    /// A program on `PATH`, its flag for the version, the lowest version, and where to get it.
+    Recent(&'static str, &'static str, [u32; 2], &'static str),
     Root,
 }
 
@@ -29,25 +32,31 @@ pub const FAIL2BAN: SystemRequirement = SystemRequirement::Debian("fail2ban-rege
 pub const FAKETIME: SystemRequirement = SystemRequirement::Debian("faketime", "faketime");
 pub const GDB: SystemRequirement = SystemRequirement::Debian("gdb", "gdb");
 pub const GIT: SystemRequirement = SystemRequirement::Debian("git", "git");
-pub const GO: SystemRequirement = SystemRequirement::Other(
-    "go",
-    "install Go 1.27 (Debian package golang, or https://go.dev/dl)",
-);
+pub const GO: SystemRequirement =
+    SystemRequirement::Recent("go", "version", [1, 27], "https://go.dev/dl");
 pub const IP: SystemRequirement = SystemRequirement::Debian("ip", "iproute2");
 pub const IPTABLES: SystemRequirement = SystemRequirement::Debian("iptables", "iptables");
-pub const JAVA: SystemRequirement = SystemRequirement::Debian("javac", "default-jdk-headless");
+pub const JAVA: SystemRequirement =
+    SystemRequirement::Recent("javac", "--version", [25, 0], "https://adoptium.net");
 pub const JQ: SystemRequirement = SystemRequirement::Debian("jq", "jq");
 pub const KNOT: SystemRequirement = SystemRequirement::Debian("knotd", "knot");
 pub const MICROMAMBA: SystemRequirement =
     SystemRequirement::Other("micromamba", "install it (https://mamba.readthedocs.io)");
-pub const NODE: SystemRequirement = SystemRequirement::Debian("node", "nodejs");
-pub const NPM: SystemRequirement = SystemRequirement::Debian("npm", "npm");
+pub const NODE: SystemRequirement =
+    SystemRequirement::Recent("node", "--version", [26, 0], "https://nodejs.org");
+pub const NPM: SystemRequirement =
+    SystemRequirement::Other("npm", "it comes with Node.js (https://nodejs.org)");
 pub const NSPAWN: SystemRequirement =
     SystemRequirement::Debian("systemd-nspawn", "systemd-container");
 pub const OPENSSL: SystemRequirement = SystemRequirement::Debian("openssl", "openssl");
 pub const PODMAN: SystemRequirement = SystemRequirement::Debian("podman", "podman");
 pub const PROMETHEUS: SystemRequirement = SystemRequirement::Debian("prometheus", "prometheus");
-pub const PYTHON: SystemRequirement = SystemRequirement::Debian("python3", "python3 python3-venv");
+pub const PYTHON: SystemRequirement = SystemRequirement::Recent(
+    "python3",
+    "--version",
+    [3, 15],
+    "https://www.python.org/downloads",
+);
 pub const QEMU: SystemRequirement =
     SystemRequirement::Debian("qemu-system-x86_64", "qemu-system-x86");
 pub const QEMU_ARM64: SystemRequirement =
@@ -69,6 +78,14 @@ impl SystemRequirement {
             Self::Debian(name, _) | Self::Other(name, _) if is_installed(name) => None,
             Self::Debian(name, packages) => Some(format!("{name}: apt-get install {packages}")),
             Self::Other(name, remedy) => Some(format!("{name}: {remedy}")),
+            Self::Recent(name, flag, lowest @ [major, minor], source) => {
+                let output = Command::new(name).arg(flag).output().ok();
+                let version =
+                    output.and_then(|it| version_in(&String::from_utf8_lossy(&it.stdout)));
+                let is_recent = version.is_some_and(|version| version >= lowest);
+                (!is_recent)
+                    .then(|| format!("{name}: install {major}.{minor} or later from {source}"))
+            }
             Self::Root if fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0) => {
                 None
             }
@@ -77,6 +94,14 @@ impl SystemRequirement {
             }
         }
     }
+}
+
+/// Returns the first two numbers in `text`, as in `go version go1.27.5` or `javac 25`.
+fn version_in(text: &str) -> Option<[u32; 2]> {
+    let mut numbers = text
+        .split(|c: char| !c.is_ascii_digit())
+        .filter_map(|it| it.parse().ok());
+    Some([numbers.next()?, numbers.next().unwrap_or(0)])
 }
 
 fn is_installed(program: &str) -> bool {
@@ -151,6 +176,10 @@ pub const PEBBLE: Tool = Tool {
     script: "e2e/tools/pebble/build.sh",
     requires: GO,
 };
+pub const PREVIOUS_RELEASE: Tool = Tool {
+    script: "e2e/tools/previous-release/build.sh",
+    requires: GIT,
+};
 pub const VAULT: Tool = Tool {
     script: "e2e/tools/vault/build.sh",
     requires: MICROMAMBA,
@@ -159,3 +188,22 @@ pub const XDS_CLIENT: Tool = Tool {
     script: "e2e/tools/xds-client/build.sh",
     requires: PYTHON,
 };
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_program_that_is_too_old_is_a_problem() {
+        assert_eq!(version_in("go version go1.27.5 linux/amd64"), Some([1, 27]));
+        assert_eq!(version_in("javac 25\n"), Some([25, 0]));
+
+        let cargo =
+            |lowest| SystemRequirement::Recent("cargo", "--version", lowest, "rustup").problem();
+        assert_eq!(cargo([1, 99]), None);
+        assert_eq!(
+            cargo([2, 0]).unwrap(),
+            "cargo: install 2.0 or later from rustup"
+        );
+    }
+}

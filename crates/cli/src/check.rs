@@ -57,7 +57,7 @@ pub struct Check {
     /// the Deployment or DaemonSet that uses it
     #[arg(long, value_name = "NAMESPACE/NAME", conflicts_with_all = ["paths", "settings"])]
     cluster: Option<String>,
-    /// Also list the routes that are closed, and those that behave differently than in version 0.6 or 0.7
+    /// Also list the routes that are closed, and those that behave differently than in version 0.7
     #[arg(long)]
     upgrade: bool,
     /// Output format

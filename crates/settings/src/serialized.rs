@@ -12,8 +12,8 @@ use super::value::Raw;
 /// Settings are serialized in the same format as a settings file.
 impl Serialize for Settings {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        // A setting that was left unset is omitted, because another release may require a value for
-        // it, as 0.6 does for `strict-guards`.
+        // A setting that was left unset is omitted, because the previous release's supervisor may
+        // require a value for it, as for `acme-key-type`.
         let defaults = Self::default();
         let stated = FIELDS
             .iter()

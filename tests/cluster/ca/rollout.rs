@@ -4,14 +4,14 @@ use super::*;
 use crate::required;
 
 fn by_earlier_release(command: &Command) -> Command {
-    let mut earlier = Command::new(required::earlier_program());
+    let mut earlier = Command::new(required::previous_release());
     earlier.args(command.get_args());
     earlier
 }
 
 #[test]
-#[ignore = "requires a control plane: cargo xtask test cluster"]
-fn a_rotation_continues_through_a_rollout_and_its_rollback() {
+#[ignore = "requires the previous release: cargo xtask test upgrade"]
+fn a_rotation_continues_through_a_rollout_from_the_previous_release_and_back() {
     let plane = ControlPlane::start_private();
     plane.namespace("istio-system");
     plane.namespace("shop");

@@ -182,25 +182,6 @@ fn every_replica_serves_the_good_certificate() {
     }
 
     let bare = renew(&plane, &|host| good(host).without_chain());
-    replica = through_replacements(replica, &kubeconfig, &root, &bare, "a completed chain");
+    let _last = through_replacements(replica, &kubeconfig, &root, &bare, "a completed chain");
     assert!(!stored(&plane, "portcullis").contains("PRIVATE KEY"));
-
-    // The stored fallbacks survive a rollback and the next upgrade.
-    renew(&plane, cases[0].1);
-    eventually("the holds", || {
-        stored(&plane, "portcullis")
-            .matches(r#""kind":"held""#)
-            .count()
-            == SOURCES.len()
-    });
-    replica.end();
-    let program = crate::required::earlier_program();
-    let mut earlier = Gateway::start_program(&program, &kubeconfig, "portcullis", &FLAGS);
-    assert_eq!(check(&earlier, &root, &bare), Ok(()), "after a rollback");
-    earlier.end();
-    assert_eq!(
-        check(&start(&kubeconfig), &root, &bare),
-        Ok(()),
-        "after a rollback and an upgrade"
-    );
 }

@@ -4,7 +4,7 @@ mod backend;
 mod gateway;
 mod http3;
 mod load;
-mod rollback;
+mod previous_release;
 mod supervisor;
 
 use std::fs;

@@ -8,7 +8,7 @@ mod kills;
 mod manifests;
 mod object_cache;
 mod over_budget;
-mod rollback;
+mod previous_release;
 mod site;
 mod workload_ca;
 

@@ -5,7 +5,7 @@ use crate::menu::Menu;
 use crate::plan::Plan;
 use crate::requirements::{
     APPS, CHROMIUM, CONTROL_PLANE, CURRENT_CLIENTS, H2SPEC, HELM, KUBERNETES_NODE, LEXICON, NGINX,
-    NODE, NPM, OAUTH2_PROXY, OPENSSL, PEBBLE, PYTHON, VAULT, XDS_CLIENT,
+    NODE, NPM, OAUTH2_PROXY, OPENSSL, PEBBLE, PREVIOUS_RELEASE, PYTHON, VAULT, XDS_CLIENT,
 };
 
 /// Returns the choices for `cargo xtask build`.
@@ -53,6 +53,11 @@ pub fn menu() -> Menu {
         )
         .choice("oauth2-proxy", "oauth2-proxy", tool(OAUTH2_PROXY))
         .choice("pebble", "the ACME test server", tool(PEBBLE))
+        .choice(
+            "previous-release",
+            "the release that upgrade tests start from",
+            tool(PREVIOUS_RELEASE),
+        )
         .choice("lexicon", "Lexicon, for the DNS-01 hook", tool(LEXICON))
         .choice("vault", "Vault, as a second ACME CA", tool(VAULT))
         .choice(

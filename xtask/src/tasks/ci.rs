@@ -87,6 +87,11 @@ fn before_a_release() -> Menu {
             test::thorough(),
         )
         .choice(
+            "upgrade",
+            "upgrades from the previous release",
+            test::upgrade(),
+        )
+        .choice(
             "newest",
             "the cluster suite with the newest Kubernetes",
             test::on_newest_kubernetes().args(&["--test-threads=3"]),

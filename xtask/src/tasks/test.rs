@@ -8,13 +8,17 @@ use crate::plan::Plan;
 use crate::requirements::{
     CARGO_MUTANTS, CERTUTIL, CHROMIUM, CONTROL_PLANE, CURL, CURRENT_CLIENTS, CXX, FAKETIME, GIT,
     GO, H2SPEC, HELM, IP, JAVA, KNOT, LEXICON, NEWEST_CONTROL_PLANE, NGINX, NODE, NPM,
-    OAUTH2_PROXY, OPENSSL, PEBBLE, PROMETHEUS, PYTHON, REDIS, ROOT, RSYNC, STRACE, VAULT,
-    XDS_CLIENT,
+    OAUTH2_PROXY, OPENSSL, PEBBLE, PREVIOUS_RELEASE, PROMETHEUS, PYTHON, REDIS, ROOT, RSYNC,
+    STRACE, VAULT, XDS_CLIENT,
 };
 
 /// The prebuilt Kubernetes is too old for this test. The `newest` suite runs it.
 const SKIP_NEWEST_FEATURES: [&str; 2] =
     ["--skip", "pods_get_certificates_through_a_key_replacement"];
+
+/// Tests with this in their name need that release, which takes minutes to build. The `upgrade` suite
+/// runs them.
+const WITH_PREVIOUS_RELEASE: &str = "previous_release";
 
 /// CI runs these only before a release. Faster tests in the same suites cover their mechanisms.
 const SLOW_SCENARIOS: [&str; 4] = [
@@ -28,7 +32,7 @@ pub fn plan(crates: &[String], arguments: &[&str]) -> Result<Plan, Usage> {
     let mut menu = Menu::new("test NAME [FILTER] [ARGUMENT OF THE TEST HARNESS…]")
         .choice(
             "--all",
-            "every suite but `newest`, `thorough` and `mutants`",
+            "every suite but `newest`, `upgrade`, `thorough` and `mutants`",
             Plan::of("cargo test --no-fail-fast").then(left_out_by_cargo_test()),
         )
         .choice(
@@ -41,6 +45,7 @@ pub fn plan(crates: &[String], arguments: &[&str]) -> Result<Plan, Usage> {
             "`cluster` with the newest Kubernetes",
             on_newest_kubernetes(),
         )
+        .choice("upgrade", "upgrades from the previous release", upgrade())
         .choice(
             "thorough",
             "the slowest properties with more cases",
@@ -98,7 +103,7 @@ fn left_out_by_cargo_test() -> Plan {
 pub fn ignored_for_each_change() -> Plan {
     let mut ignored = ignored_in("--lib --test it --test cluster --test oracle --test page")
         .args(&SKIP_NEWEST_FEATURES);
-    for scenario in SLOW_SCENARIOS {
+    for scenario in SLOW_SCENARIOS.into_iter().chain([WITH_PREVIOUS_RELEASE]) {
         ignored = ignored.args(&["--skip", scenario]);
     }
 
@@ -140,6 +145,13 @@ pub fn on_newest_kubernetes() -> Plan {
         .env("KUBEBUILDER_ASSETS", &programs.to_string_lossy())
 }
 
+pub fn upgrade() -> Plan {
+    Plan::requiring(&[OPENSSL, CURL])
+        .tools(&[PREVIOUS_RELEASE, CONTROL_PLANE, PEBBLE])
+        .then(cargo_test("--test it --test cluster"))
+        .args(&[WITH_PREVIOUS_RELEASE])
+}
+
 pub fn thorough() -> Plan {
     let all_slips = Plan::of("cargo test --test it -- --include-ignored properties::slips")
         .env("PORTCULLIS_ROUNDS", "12");
@@ -158,6 +170,7 @@ fn cluster() -> Plan {
     Plan::requiring(&[OPENSSL, CURL, GO, IP, NODE, FAKETIME])
         .tools(&[HELM, PEBBLE, XDS_CLIENT])
         .then(cargo_test("--test cluster"))
+        .args(&["--skip", WITH_PREVIOUS_RELEASE])
 }
 
 type Suite = (&'static str, &'static str, Plan);
@@ -179,7 +192,8 @@ fn suites() -> [Suite; 6] {
                 STRACE, ROOT,
             ])
             .tools(&[PEBBLE, VAULT, LEXICON, OAUTH2_PROXY, H2SPEC])
-            .then(cargo_test("--test it")),
+            .then(cargo_test("--test it"))
+            .args(&["--skip", WITH_PREVIOUS_RELEASE]),
         ),
         (
             "cluster",

@@ -593,7 +593,7 @@ topics! {
         BackendNotTried: "None of a TLS backend's endpoints accepts a connection from this machine.",
             "Run the command in the cluster.";
         BackendTlsWorks: "The handshake with a backend works.", "Nothing.";
-        ChangedByUpgrade: "Version 0.6 or 0.7 handles some requests for these routes differently.",
+        ChangedByUpgrade: "Version 0.7 handles some requests for these routes differently.",
             "If you rely on that, make the change that the message names.";
         CipherGroups: "A group in `ssl-ciphers` includes unsupported cipher suites.",
             "Use `--access-log` to count the clients that use them.";

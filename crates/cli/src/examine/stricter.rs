@@ -1,5 +1,4 @@
-//! Conditions under which a route is guarded more strictly than in ingress-nginx and in version 0.6,
-//! although it has no diagnostic.
+//! Conditions under which a route is guarded more strictly than in ingress-nginx.
 
 use portcullis_compile::verifies_backend;
 use portcullis_snapshot::access::auth_filter::AuthFilter;

@@ -97,7 +97,6 @@ impl Supervisor {
             tickets: self.last_good.tickets.clone(),
             revision: published.revision,
             changes: published.changes,
-            has_quic: true,
             refusals: self.refusals(),
         };
         match role {

@@ -1,6 +1,6 @@
 //! Messages between the supervisor and its generations.
 //!
-//! After an upgrade or a rollback, one of the two can run version 0.6 or a later one. Unknown
+//! During an upgrade, one of the two runs the previous release. Unknown
 //! messages are ignored, a new field needs a default, and existing names never change their meaning.
 
 use std::net::SocketAddr;
@@ -121,8 +121,6 @@ pub struct StartMessage {
     pub revision: u64,
     /// Counts of the previous generations, to continue from.
     pub changes: ChangeCounts,
-    /// Always set, because a generation of version 0.6 turns HTTP/3 off without it.
-    pub has_quic: bool,
     /// Object versions that crashed earlier generations. With `None`, the generation reads them
     /// from the state directory.
     pub refusals: Option<Vec<RefusedVersion>>,
@@ -236,7 +234,7 @@ pub(super) mod tests {
         }
     }
 
-    /// The files contain the messages of version 0.6. Their lines must never change, because
+    /// The files contain the messages of the previous release. Their lines must never change, because
     /// an upgrade mixes versions.
     #[test]
     fn messages_keep_their_format() {
@@ -274,14 +272,6 @@ pub(super) mod tests {
             ..StartMessage::default()
         });
         assert!(!format!("{start:?}").contains("c2VjcmV0"));
-    }
-
-    #[test]
-    fn settings_that_version_0_6_reads_as_switches_are_not_sent_empty() {
-        let sent = serde_json::to_value(Settings::default()).unwrap();
-        for key in ["strict-guards", "hsts-include-subdomains"] {
-            assert!(sent.get(key).is_none_or(Value::is_boolean), "{key}");
-        }
     }
 
     #[test]

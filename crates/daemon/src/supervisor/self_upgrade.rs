@@ -235,7 +235,7 @@ mod tests {
     use super::*;
     use crate::supervisor::messages::tests::assert_compatible;
 
-    /// The lines in this file must never change, because supervisors of version 0.6 write and read
+    /// The lines in this file must never change, because supervisors of the previous release write and read
     /// them.
     #[test]
     fn the_state_keeps_its_format() {

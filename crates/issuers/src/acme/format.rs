@@ -1,8 +1,8 @@
 //! The JSON format of a document.
 //!
 //! A shard is a [`DocumentJson`]. The main document is a [`MainJson`], which has the accounts, and
-//! its `DocumentJson` as text under a key that no account has. Version 0.6 shares that document
-//! during a rollout and after a rollback, and reads no other layout.
+//! its `DocumentJson` as text under a key that no account has. The previous release shares that
+//! document during a rollout, and reads no other layout.
 
 mod legacy;
 #[cfg(test)]

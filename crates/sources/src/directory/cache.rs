@@ -89,9 +89,6 @@ impl ManifestCache {
         // Later configurations may have been accepted, but not stored.
         let is_writable = access(&folder, Access::WRITE_OK).is_ok();
         let (folder_of_stored, stored, kind) = match mark {
-            Some(_) if is_edited_during_rollback(store, &folder, &index, roots) => {
-                (store, read_index(store), StoredKind::OfVersion06)
-            }
             Some((sum, _)) if sum == checksum(&index) && is_writable => {
                 (&*folder, index.clone(), StoredKind::Whole)
             }
@@ -193,24 +190,6 @@ impl StoredManifests {
         }
         (manifests, is_readable)
     }
-}
-
-/// Returns whether version 0.6 has stored an edit in `store` since the configuration in `folder` was
-/// accepted. That configuration may then lack a guard.
-fn is_edited_during_rollback(
-    store: &Path,
-    folder: &Path,
-    index: &CacheIndex,
-    roots: &SourceRoots,
-) -> bool {
-    let modified = |file: StateFile| file.path().metadata().ok()?.modified().ok();
-    let accepted = modified(file(folder, MARK));
-
-    read_index(store).into_iter().any(|(key, version)| {
-        index.get(&key) != Some(&version)
-            && modified(entry(store, key, version)) > accepted
-            && read_entry(store, key, version).is_some_and(|(path, _)| roots.is_relevant(&path))
-    })
 }
 
 fn encode(path: &Path, text: &str) -> io::Result<Vec<u8>> {

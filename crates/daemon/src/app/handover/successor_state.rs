@@ -51,8 +51,8 @@ pub(crate) struct SuccessorState {
     is_sent: bool,
 }
 
-/// One item of the serialized state: a certificate, or one of the optional fields. Version 0.6
-/// writes this form, and after a rollback requires the certificate's fields in every entry.
+/// One item of the serialized state: a certificate, or one of the optional fields. The previous
+/// release writes this form.
 #[derive(Default, Serialize, Deserialize)]
 struct SuccessorEntry {
     #[serde(flatten)]
@@ -64,9 +64,6 @@ struct SuccessorEntry {
     /// The fingerprint of a certificate that its CRL lists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     revoked: Option<(Fingerprint, CrlAnswer)>,
-    /// Version 0.6 sends a listener's certificate here instead.
-    #[serde(default, skip_serializing)]
-    gateway: Option<SavedBinding>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     memory: Option<SavedMemory>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -152,9 +149,7 @@ impl SuccessorState {
             .predecessors
             .extend(entry.predecessor.and_then(|it| it.parse()));
         self.is_new_replica |= entry.is_new_replica;
-
-        let certificate = entry.gateway.unwrap_or(entry.certificate);
-        self.gate.restore(certificate, restored);
+        self.gate.restore(entry.certificate, restored);
     }
 
     /// Makes the gate's state and the revocation lists available to the first compile.
@@ -394,13 +389,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn certificates_from_version_0_6_are_passed_on_in_a_form_that_it_reads() {
+    fn certificates_of_the_previous_release_are_passed_on() {
         let pem = Authority::new("test").pair(&["*.a.test"]).to_pem();
         let entry = |host| json!({ "host": host, "secret": ["default", "a"], "ingress": ["default", "web"], "missing_since": 7, "pem": pem });
         let mut of_listener = entry("");
         of_listener["listener"] = json!("Gateway default/edge/https");
-        let nested = json!({ "host": "", "secret": ["", ""], "ingress": null, "missing_since": null, "pem": "", "gateway": of_listener });
-        let received = json!([entry("x.a.test"), entry("*.a.test"), entry(""), nested]);
+        let received = json!([entry("x.a.test"), entry("*.a.test"), entry(""), of_listener]);
 
         let state = SuccessorState::from_json(received.to_string().as_bytes()).unwrap();
         let sent: Vec<serde_json::Value> =
@@ -408,9 +402,6 @@ mod tests {
 
         for expected in [entry("x.a.test"), entry("*.a.test"), entry(""), of_listener] {
             assert!(sent.contains(&expected), "{sent:?}");
-        }
-        for required in ["host", "secret", "pem"] {
-            assert!(sent.iter().all(|entry| !entry[required].is_null()));
         }
     }
 

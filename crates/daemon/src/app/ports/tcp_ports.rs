@@ -107,8 +107,8 @@ impl DynamicPorts {
 
     /// Returns the complete list to request: the fixed listeners, the open ports and `new`.
     fn listeners(&self, new: Option<SocketAddr>) -> Vec<SocketRequest> {
-        // A supervisor of version 0.6 rejects new variants of `PortSetting`, so an existing traffic
-        // port is used.
+        // The previous release's supervisor rejects new variants of `PortSetting`, so an existing
+        // traffic port is used.
         let port = PortSetting::HttpPort;
         let is_shared = self.fixed.iter().any(|fixed| fixed.is_shared);
         let listener = |address: SocketAddr| SocketRequest {

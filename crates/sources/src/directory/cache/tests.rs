@@ -397,26 +397,6 @@ fn entries_of_version_06_become_the_accepted_configuration() {
 }
 
 #[test]
-fn an_edit_during_a_rollback_replaces_the_accepted_configuration() {
-    let (long_ago, hour) = (SystemTime::UNIX_EPOCH, Duration::from_secs(3600));
-    for (accepted, expected) in [(long_ago, "b"), (SystemTime::now() + hour, "a")] {
-        let fixture = Fixture::new(&[("1.yaml", &map("a"))]);
-        fixture.run();
-        let (folder, aside) = (fixture.folder(), fixture.path("aside"));
-        let mark = fs::File::open(folder.join(MARK)).unwrap();
-        mark.set_modified(accepted).unwrap();
-
-        fs::rename(&folder, &aside).unwrap();
-        fixture.write("1.yaml", &map("b"));
-        fixture.store_as_version_06();
-        fs::rename(&aside, &folder).unwrap();
-
-        fixture.write("1.yaml", BROKEN);
-        assert_eq!([fixture.run(), fixture.run()], [expected; 2]);
-    }
-}
-
-#[test]
 fn entries_of_version_06_are_not_used_if_they_may_lack_a_guard() {
     let guarded = map("a") + "portcullis.dev/auth-secret: [";
     for (name, text) in [("new.yaml", BROKEN), ("1.yaml", &guarded)] {

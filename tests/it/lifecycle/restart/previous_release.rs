@@ -1,4 +1,4 @@
-//! A graceful upgrade from the earlier release, and the rollback to it.
+//! A graceful upgrade from the previous release, and the rollback to it.
 
 use std::fs;
 
@@ -38,9 +38,9 @@ fn stored(gateway: &Gateway, file: &str) -> String {
 }
 
 #[test]
-#[ignore = "requires Pebble: cargo xtask test it"]
+#[ignore = "requires the previous release: cargo xtask test upgrade"]
 fn an_upgrade_and_its_rollback_lose_no_request_and_no_certificate() {
-    let earlier = required::earlier_program();
+    let earlier = required::previous_release();
     let mut pebble = Pebble::new(required::tool_folder("pebble"));
     let [ca_port] = ports::free();
     let plan = Plan::new(backend::start())
