@@ -6,7 +6,8 @@ mod required;
 
 use std::fs;
 use std::process::Command;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/page");
 const FAST_FILE: &str = "served.test.js";
@@ -31,7 +32,7 @@ fn faults_logins_and_many_hosts_in_chromium() {
 fn run(files: &[String]) {
     // `npm ci` replaces the modules that the other test is using.
     static MODULES: Mutex<()> = Mutex::new(());
-    let _modules = MODULES.lock().unwrap_or_else(PoisonError::into_inner);
+    let _modules = MODULES.lock();
 
     required::program("chromium", "chromium");
     let npm = || {

@@ -1,11 +1,14 @@
-//! JSON responses of the admin port. Scripts, `portcullis certs`, `portcullis status` and the
-//! status page read them: fields are added, but never renamed or removed.
+//! JSON responses of the admin port. Scripts and the status page read them: fields are added, but
+//! never renamed or removed.
+//!
+//! The commands decode the public structs. They also ask gateways of other versions, so a missing
+//! field gets its default.
 
 mod access;
 pub mod certificates;
 pub mod changes;
 mod charts;
-mod endpoint_counts;
+pub mod endpoint_counts;
 pub mod expiry;
 pub mod explain;
 pub mod handshakes;
@@ -23,13 +26,14 @@ pub mod verdicts;
 use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
-use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_base::diagnostics::Severity;
+use portcullis_base::diagnostics::json::DiagnosticJson;
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::ChangeCounts;
 use portcullis_telemetry::generations::{Crash, GenerationStatus};
 use portcullis_telemetry::version;
 use portcullis_telemetry::worker_stats::WorkerStats;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use self::certificates::{CertificateJson, served, served_to_hosts};
 use self::expiry::{OtherJson, others};
@@ -39,15 +43,16 @@ use super::view::{PendingRestart, SettingsStatus, SourceStatus};
 use super::{AdminState, to_json};
 use crate::monitor::hosts::{BackendShare, served_hosts};
 
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CertificatesResponse {
+    pub certificates: Vec<CertificateJson>,
+    pub others: Vec<OtherJson>,
+}
+
 /// Renders `/api/v1/certificates`. With `secret` (namespace/name), lists only that Secret's
 /// certificates.
 pub fn certificates(state: &AdminState, secret: Option<&str>, now: Timestamp) -> String {
-    #[derive(Serialize)]
-    struct DiagnosticsResponse<'a> {
-        certificates: Vec<CertificateJson<'a>>,
-        others: Vec<OtherJson<'a>>,
-    }
-
     let snapshot = state.shared.load();
     let mut all = served_to_hosts(&state.monitor.observe(now).survey);
     if let Some(wanted) = secret {
@@ -65,7 +70,7 @@ pub fn certificates(state: &AdminState, secret: Option<&str>, now: Timestamp) ->
         .iter()
         .map(|served| CertificateJson::new(served, &snapshot, &view))
         .collect();
-    to_json(&DiagnosticsResponse {
+    to_json(&CertificatesResponse {
         certificates,
         others: others(&snapshot),
     })
@@ -76,77 +81,100 @@ pub fn policies(state: &AdminState) -> String {
     to_json(&PoliciesResponse::of(state))
 }
 
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct GrantsResponse {
+    pub account: Option<NameJson>,
+    pub missing: Vec<NameJson>,
+    pub referenced: Vec<NameJson>,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NameJson {
+    pub namespace: String,
+    pub name: String,
+}
+
+impl From<&ObjectName> for NameJson {
+    fn from(object: &ObjectName) -> Self {
+        Self {
+            namespace: object.namespace.to_string(),
+            name: object.name.to_string(),
+        }
+    }
+}
+
 /// Renders `/api/v1/grants`.
 pub fn grants(state: &AdminState) -> String {
-    #[derive(Serialize)]
-    struct DiagnosticsResponse<'a> {
-        account: Option<&'a ObjectName>,
-        missing: Vec<&'a ObjectName>,
-        referenced: Vec<&'a ObjectName>,
-    }
     let view = state.view();
-    to_json(&DiagnosticsResponse {
-        account: view.grants.account.as_ref(),
-        missing: view.grants.missing().collect(),
-        referenced: view.grants.referenced.iter().collect(),
+    to_json(&GrantsResponse {
+        account: view.grants.account.as_ref().map(Into::into),
+        missing: view.grants.missing().map(Into::into).collect(),
+        referenced: view.grants.referenced.iter().map(Into::into).collect(),
     })
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DiagnosticsResponse {
+    pub diagnostics: Vec<DiagnosticJson>,
 }
 
 /// Renders `/api/v1/diagnostics`.
 pub fn diagnostics(state: &AdminState) -> String {
-    #[derive(Serialize)]
-    struct DiagnosticsResponse<'a> {
-        diagnostics: Vec<&'a Diagnostic>,
-    }
     to_json(&DiagnosticsResponse {
-        diagnostics: state.view().diagnostics.iter().collect(),
+        diagnostics: state.view().diagnostics.iter().map(Into::into).collect(),
     })
 }
 
-#[derive(Serialize)]
-struct StatusJson<'a> {
-    version: &'static str,
-    commit: Option<&'static str>,
-    pid: u32,
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StatusResponse {
+    pub version: String,
+    pub commit: Option<String>,
+    pub pid: u32,
     #[serde(rename = "generation")]
-    revision: u64,
-    ready: bool,
-    not_ready_because: Option<String>,
-    draining: bool,
-    leader: Option<bool>,
-    started: Rfc3339Time,
-    uptime_seconds: i64,
-    pending_restart: &'a [PendingRestart],
-    changes: ChangeCounts,
-    last_restart_error: Option<&'a str>,
-    last_crash: Option<CrashJson<'a>>,
-    supervisor: u32,
-    generations: &'a [GenerationStatus],
-    settings: &'a SettingsStatus,
-    sources: &'a [SourceStatus],
-    hosts: usize,
-    routes: usize,
-    certificates: usize,
-    clusters: usize,
-    endpoints: usize,
-    endpoints_unhealthy: usize,
-    requests: u64,
-    diagnostics: SeverityCounts,
-    policies: Summary,
-    workers: Vec<WorkerJson>,
+    pub revision: u64,
+    pub ready: bool,
+    pub not_ready_because: Option<String>,
+    pub draining: bool,
+    pub leader: Option<bool>,
+    pub started: Rfc3339Time,
+    pub uptime_seconds: i64,
+    pub pending_restart: Vec<PendingRestart>,
+    pub changes: ChangeCounts,
+    pub last_restart_error: Option<String>,
+    pub last_crash: Option<CrashJson>,
+    pub supervisor: u32,
+    pub generations: Vec<GenerationStatus>,
+    pub settings: SettingsStatus,
+    pub sources: Vec<SourceStatus>,
+    pub hosts: usize,
+    pub routes: usize,
+    pub certificates: usize,
+    pub clusters: usize,
+    pub endpoints: usize,
+    pub endpoints_unhealthy: usize,
+    pub requests: u64,
+    pub diagnostics: SeverityCounts,
+    pub policies: Summary,
+    pub workers: Vec<WorkerJson>,
 }
 
-#[derive(Serialize)]
-struct CrashJson<'a> {
-    reason: &'a str,
-    at: Rfc3339Time,
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CrashJson {
+    pub reason: String,
+    pub at: Rfc3339Time,
 }
 
-#[derive(Serialize)]
-struct SeverityCounts {
-    error: usize,
-    warning: usize,
-    info: usize,
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SeverityCounts {
+    pub error: usize,
+    pub warning: usize,
+    pub info: usize,
 }
 
 /// Renders `/api/v1/status`.
@@ -164,9 +192,9 @@ pub fn status(state: &AdminState, now: Timestamp) -> String {
             .count()
     };
 
-    to_json(&StatusJson {
-        version: version::NUMBER,
-        commit: version::commit(),
+    to_json(&StatusResponse {
+        version: version::NUMBER.into(),
+        commit: version::commit().map(Into::into),
         pid: std::process::id(),
         revision: snapshot.revision,
         ready: not_ready_because.is_none(),
@@ -175,20 +203,20 @@ pub fn status(state: &AdminState, now: Timestamp) -> String {
         leader: view.leader,
         started: Rfc3339Time(view.started),
         uptime_seconds: (now - view.started).max(0),
-        pending_restart: &view.pending_restart,
+        pending_restart: view.pending_restart.clone(),
         changes: view.changes,
-        last_restart_error: view.last_restart_error.as_deref(),
+        last_restart_error: view.last_restart_error.clone(),
         last_crash: view
             .last_crash
             .as_ref()
             .map(|Crash { reason, at }| CrashJson {
-                reason,
+                reason: reason.clone(),
                 at: Rfc3339Time(*at),
             }),
         supervisor: view.supervisor,
-        generations: &view.generations,
-        settings: &view.settings,
-        sources: &view.sources,
+        generations: view.generations.to_vec(),
+        settings: view.settings.clone(),
+        sources: view.sources.clone(),
         hosts: hosts.len(),
         // A rule with several backends counts once: by its main backend rather than a canary, or by
         // the first of its weighted ones.
@@ -223,20 +251,21 @@ pub fn status(state: &AdminState, now: Timestamp) -> String {
     })
 }
 
-#[derive(Serialize)]
-struct WorkerJson {
-    worker: usize,
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct WorkerJson {
+    pub worker: usize,
     /// Workers are threads of one process.
-    pid: u32,
-    connections: u64,
-    accepted: u64,
-    requests: u64,
-    requests_in_flight: u64,
-    handshakes_full: u64,
-    handshakes_resumed: u64,
-    handshakes_failed: u64,
-    handshakes_in_flight: u64,
-    upstream_idle: u64,
+    pub pid: u32,
+    pub connections: u64,
+    pub accepted: u64,
+    pub requests: u64,
+    pub requests_in_flight: u64,
+    pub handshakes_full: u64,
+    pub handshakes_resumed: u64,
+    pub handshakes_failed: u64,
+    pub handshakes_in_flight: u64,
+    pub upstream_idle: u64,
 }
 
 impl WorkerJson {

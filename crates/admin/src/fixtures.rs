@@ -102,8 +102,8 @@ impl GatewayFixture {
         .into_iter()
         .collect();
         gateway.view.pending_restart = vec![PendingRestart {
-            key: "http-port",
-            reason: "listeners are opened before workers start",
+            key: "http-port".into(),
+            reason: "listeners are opened before workers start".into(),
         }];
         gateway.view.settings = SettingsStatus {
             loaded: Rfc3339Time(Timestamp::from_unix(1_700_000_000)),

@@ -7,7 +7,7 @@
 //! Start reading at `server`, which maps each path to a function in `api` or [`metrics`]. Most of
 //! the API presents the results of the [`monitor`], which finds out which hosts fail, and why.
 
-mod api;
+pub mod api;
 #[cfg(test)]
 mod fixtures;
 #[cfg(any(test, feature = "testing"))]
@@ -40,7 +40,6 @@ use prometheus_client::registry::Registry;
 use serde::Serialize;
 use tokio::sync::watch;
 
-pub use self::api::renewal::{RenewalRequest, RenewalState, RequestPlace};
 pub use self::rfc3339::Rfc3339Time;
 pub use self::server::{EDITS_WAITING, POD, serve};
 use self::view::View;

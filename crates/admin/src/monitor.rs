@@ -36,11 +36,12 @@ pub mod series;
 mod tests;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 use std::{io, mem};
 
+use parking_lot::{Mutex, MutexGuard};
 use portcullis_base::clock::{Timestamp, now};
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::backends::endpoint_health::Moment;
@@ -148,7 +149,7 @@ impl Monitor {
     /// Sets a new configuration and wakes the thread. `affected` lists the hosts that can differ
     /// from the previous configuration.
     pub fn configure(&self, configuration: Configuration, affected: Affected) {
-        let mut input = lock(&self.input);
+        let mut input = self.input.lock();
         let previous = mem::replace(&mut input.configuration, Arc::new(configuration));
         input.affected.add(affected);
         drop((input, previous));
@@ -159,7 +160,7 @@ impl Monitor {
     }
 
     pub fn configuration(&self) -> Arc<Configuration> {
-        lock(&self.input).configuration.clone()
+        self.input.lock().configuration.clone()
     }
 
     /// Blocks while all hosts are checked, unless the last report is from this second and for the
@@ -175,7 +176,7 @@ impl Monitor {
         mut wanted: Affected,
         now: Timestamp,
     ) -> MutexGuard<'_, MonitorResults> {
-        let mut observed = lock(&self.observed);
+        let mut observed = self.observed.lock();
         let MonitorResults { survey, history } = &mut *observed;
 
         // Another thread may already have used a slightly later time, and an expired certificate
@@ -188,7 +189,7 @@ impl Monitor {
 
         history.collect(&self.workers, now);
         let configuration = {
-            let mut input = lock(&self.input);
+            let mut input = self.input.lock();
             wanted.add(mem::take(&mut input.affected));
             input.configuration.clone()
         };
@@ -207,8 +208,8 @@ impl Monitor {
             wanted = survey.hosts_to_recheck(history, now);
         }
 
-        let onsets = lock(&self.saved).onsets.clone();
-        let mut rotations = lock(&self.saved).rotations.clone();
+        let onsets = self.saved.lock().onsets.clone();
+        let mut rotations = self.saved.lock().rotations.clone();
         let before = survey.take(&wanted);
         let after = before.check_hosts(configuration, &wanted, history, &onsets, &rotations, now);
 
@@ -219,7 +220,7 @@ impl Monitor {
         if is_served {
             self.record(differences::between(&before, &after));
             after.update_rotations(&before, history, &mut rotations);
-            lock(&self.saved).rotations = rotations;
+            self.saved.lock().rotations = rotations;
         }
 
         // Start times are collected from all hosts, which is unnecessary if the checked hosts were
@@ -235,9 +236,9 @@ impl Monitor {
         }
         if is_served && !keeps_onsets {
             let onsets = Arc::new(survey.onsets());
-            lock(&self.saved).onsets = onsets;
-            *lock(&self.outages) = Outages::of(survey, history, Moment::now());
-            *lock(&self.rejected_secrets) = rejected_secrets::for_hosts(survey);
+            self.saved.lock().onsets = onsets;
+            *self.outages.lock() = Outages::of(survey, history, Moment::now());
+            *self.rejected_secrets.lock() = rejected_secrets::for_hosts(survey);
         }
         observed
     }
@@ -262,12 +263,12 @@ impl Monitor {
         snapshot: &Snapshot,
         now: Timestamp,
     ) -> BTreeMap<FailureKey, u64> {
-        lock(&self.failures).collect(&self.workers, snapshot, now)
+        self.failures.lock().collect(&self.workers, snapshot, now)
     }
 
     /// Returns the TLS parameters that clients of the current hosts have negotiated so far.
     pub fn negotiations(&self) -> MutexGuard<'_, Negotiations> {
-        let mut negotiations = lock(&self.negotiations);
+        let mut negotiations = self.negotiations.lock();
         negotiations.collect(&self.workers);
         // The configuration is read last, so that a host that was just added is not mistaken for a
         // deleted one.
@@ -277,40 +278,40 @@ impl Monitor {
 
     /// Returns the series of `portcullis_tls_versions_total` and related metrics.
     pub fn negotiated_total(&self) -> NegotiationCounts {
-        let mut negotiations = lock(&self.negotiations);
+        let mut negotiations = self.negotiations.lock();
         negotiations.collect(&self.workers);
         negotiations.total.clone()
     }
 
     /// Returns the series of `portcullis_certificate_rejected`.
     pub fn rejected_secrets(&self) -> RejectedSecrets {
-        let mut all = lock(&self.rejected_secrets).clone();
+        let mut all = self.rejected_secrets.lock().clone();
         all.extend(rejected_secrets::for_default(&self.configuration()));
         all
     }
 
     /// Returns the series of `portcullis_host_failing` and `portcullis_port_failing`.
     pub fn outages(&self) -> Outages {
-        lock(&self.outages).clone()
+        self.outages.lock().clone()
     }
 
     pub fn record(&self, changes: impl IntoIterator<Item = RecentChange>) {
-        let mut saved = lock(&self.saved);
+        let mut saved = self.saved.lock();
         for change in changes {
             saved.changes.push(change);
         }
     }
 
     pub fn changes(&self) -> ChangeLog {
-        lock(&self.saved).changes.clone()
+        self.saved.lock().changes.clone()
     }
 
     pub fn save_state(&self) -> SavedMonitor {
-        lock(&self.saved).clone()
+        self.saved.lock().clone()
     }
 
     pub fn restore_state(&self, saved: SavedMonitor) {
-        *lock(&self.saved) = saved;
+        *self.saved.lock() = saved;
     }
 }
 
@@ -336,8 +337,4 @@ fn run(monitor: &Weak<Monitor>) {
         let rest = (started.elapsed() * SLEEP_FACTOR).max(MIN_PAUSE);
         thread::sleep(rest.min(due.saturating_duration_since(Instant::now())));
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

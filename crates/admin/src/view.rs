@@ -15,7 +15,7 @@ use portcullis_certs::map::ServedCertificate;
 use portcullis_settings::{ChangeClass, ChangeCounts, SettingChange};
 use portcullis_store::grants::Grants;
 use portcullis_telemetry::generations::{Crash, GenerationStatus};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::monitor::inventory::CertificatePaths;
 use super::monitor::problem::plural;
@@ -70,15 +70,15 @@ pub type FallbacksInUse = HashMap<(ObjectName, ChainDigest), FallbackStatus>;
 
 /// Why a served certificate differs from its Secret, and whether the fallback outlives this
 /// process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FallbackStatus {
     pub kind: FallbackKind,
     /// Whether a new replica, or a restart on a single machine, would serve the same certificate.
     pub kept: bool,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(into = "&str")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum FallbackKind {
     /// The previous certificate is served in place of its replacement.
     Held,
@@ -99,7 +99,8 @@ impl From<FallbackKind> for &str {
 }
 
 /// The result of the last settings change.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct SettingsStatus {
     /// When settings were last applied.
     pub loaded: Rfc3339Time,
@@ -109,10 +110,11 @@ pub struct SettingsStatus {
 }
 
 /// A changed setting that takes effect with the next generation.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct PendingRestart {
-    pub key: &'static str,
-    pub reason: &'static str,
+    pub key: String,
+    pub reason: String,
 }
 
 impl From<&SettingChange> for PendingRestart {
@@ -122,14 +124,15 @@ impl From<&SettingChange> for PendingRestart {
             ChangeClass::Dynamic => "",
         };
         Self {
-            key: change.key,
-            reason,
+            key: change.key.into(),
+            reason: reason.into(),
         }
     }
 }
 
 /// State of a source of objects.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct SourceStatus {
     pub name: Arc<str>,
     /// Whether the source has been read completely at least once.
@@ -148,7 +151,7 @@ pub struct SourceStatus {
 }
 
 /// The first error for which the manifest folders are refused.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RefusedEdits {
     pub file: Arc<PathBuf>,
     pub line: Option<u64>,
@@ -163,11 +166,15 @@ impl RefusedEdits {
     }
 }
 
+/// Says why the manifest folders are refused, if they are.
+pub fn waiting_edits(sources: &[SourceStatus]) -> Option<&str> {
+    let refused = sources.iter().find(|source| source.refused.is_some());
+    refused?.last_error.as_deref()
+}
+
 impl View {
-    /// Says why the manifest folders are refused, if they are.
     pub fn waiting_edits(&self) -> Option<&str> {
-        let refused = self.sources.iter().find(|source| source.refused.is_some());
-        refused?.last_error.as_deref()
+        waiting_edits(&self.sources)
     }
 
     pub fn fallback_of(&self, certificate: &ServedCertificate) -> Option<FallbackStatus> {

@@ -12,12 +12,13 @@ mod watch;
 use std::cell::Cell;
 use std::hash::{BuildHasher, DefaultHasher, Hash, Hasher};
 use std::marker::PhantomData;
+use std::sync::OnceLock;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::Thread;
 
 use ahash::HashMap;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 use crate::clock::{Timestamp, now};
@@ -100,7 +101,7 @@ pub fn install(words: &'static [AtomicU64; WORDS], refusals: Vec<RefusedVersion>
 
 impl Marks {
     fn state(&self) -> MutexGuard<'_, MarksState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn wake_watcher(&self) {

@@ -7,7 +7,7 @@
 mod catalog;
 mod effect;
 mod finding;
-mod json;
+pub mod json;
 mod repair;
 mod set;
 mod text;
@@ -18,8 +18,7 @@ use std::ops::Deref;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use serde::ser::SerializeMap;
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 pub use self::catalog::Reason;
 pub use self::effect::Effect;
@@ -47,9 +46,12 @@ pub const TARGET_ANNOTATIONS: [(&str, &str); 4] = [
 ];
 
 /// How serious a diagnostic is. Errors make `check` fail, and with `--strict` so do warnings.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
+    #[default]
     Info,
     Warning,
     Error,
@@ -99,19 +101,6 @@ pub struct DefinitionIndex {
 pub struct ObjectRef {
     pub kind: Kind,
     pub id: ObjectName,
-}
-
-impl Serialize for ObjectRef {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut map = serializer.serialize_map(None)?;
-        map.serialize_entry("kind", &self.kind)?;
-        map.serialize_entry("namespace", &self.namespace)?;
-        map.serialize_entry("name", &self.name)?;
-        if let Some(key) = self.site() {
-            map.serialize_entry("site", key)?;
-        }
-        map.end()
-    }
 }
 
 impl Deref for ObjectRef {

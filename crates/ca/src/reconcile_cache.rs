@@ -3,8 +3,8 @@
 
 use std::collections::HashMap;
 use std::ops::Range;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use portcullis_base::names::object::ObjectName;
 use time::OffsetDateTime;
 
@@ -63,7 +63,7 @@ impl<T: PartialEq> CheckedSecrets<T> {
             return plan();
         };
 
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
 
         // The result holds while the Secret and the inputs are unchanged, until the renewal time.
         // The period starts at the check, so a clock that is set back invalidates it too.
@@ -92,7 +92,7 @@ impl<T: PartialEq> CheckedSecrets<T> {
 
     /// Drops the entries for deleted Secrets.
     pub fn retain(&self, exists: impl Fn(&ObjectName) -> bool) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         all.retain(|name, _| exists(name));
     }
 }

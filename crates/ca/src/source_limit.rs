@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use portcullis_net::subscriber::network_of;
 
 /// Counts the connections or calls of each client address.
@@ -33,7 +34,7 @@ impl SourceLimit {
 
     pub fn try_acquire(&self, address: IpAddr) -> Option<SourcePermit> {
         let source = network_of(address);
-        let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut taken = self.taken.lock();
         let count = taken.entry(source).or_default();
         if *count >= self.limit {
             return None;
@@ -48,11 +49,7 @@ impl SourceLimit {
 
 impl Drop for SourcePermit {
     fn drop(&mut self) {
-        let mut taken = self
-            .limit
-            .taken
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut taken = self.limit.taken.lock();
         match taken.get_mut(&self.source) {
             Some(count) if *count > 1 => *count -= 1,
             _ => drop(taken.remove(&self.source)),
@@ -79,7 +76,7 @@ mod tests {
         assert!(try_acquire("192.0.2.1").is_some());
         drop(network);
         assert!(
-            sources.taken.lock().unwrap().is_empty(),
+            sources.taken.lock().is_empty(),
             "no entries without permits"
         );
     }

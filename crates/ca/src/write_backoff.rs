@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use portcullis_base::backoff::Backoff;
 use portcullis_base::names::object::ObjectName;
 use time::OffsetDateTime;
@@ -104,7 +104,7 @@ impl WriteBackoff {
     }
 
     fn refused(&self) -> MutexGuard<'_, BTreeMap<ObjectName, RefusedWrite>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

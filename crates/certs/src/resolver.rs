@@ -15,9 +15,10 @@ mod tests;
 
 use std::fmt;
 use std::ops::RangeInclusive;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use parking_lot::{Mutex, MutexGuard};
 use portcullis_base::clock;
 use portcullis_base::names::canonical_host;
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -291,9 +292,7 @@ impl Resolver {
     }
 
     fn lock(&self) -> MutexGuard<'_, ResolverInventory> {
-        self.inventory
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.inventory.lock()
     }
 }
 

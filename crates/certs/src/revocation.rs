@@ -17,10 +17,11 @@ use serde::{Deserialize, Serialize};
 use crate::ocsp::{OcspReport, OcspState};
 
 /// Whether a certificate must be replaced. The worst verdict from OCSP, CRL and ARI counts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RevocationVerdict {
     /// The certificate supports no revocation check, or its checks are disabled.
+    #[default]
     Unchecked,
     /// No check has a valid answer.
     Unknown,

@@ -12,11 +12,15 @@ use http_body_util::{BodyExt, Empty, Limited};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use portcullis_admin::api::StatusResponse;
+use portcullis_admin::view::waiting_edits;
 use portcullis_base::outgoing::connect_directly;
 use portcullis_base::pod::PodIdentity;
 use portcullis_base::text::printable;
 use portcullis_daemon::{running, runtime};
 use portcullis_settings::listeners::RunsIn;
+use serde::de::{DeserializeOwned, Error as _};
+use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
@@ -99,9 +103,24 @@ pub(super) struct AdminReply {
     body: Bytes,
 }
 
+/// A decoded response, with the JSON for `--output json`. The JSON also has the fields that only a
+/// newer gateway knows.
+pub struct Document<T> {
+    pub fields: T,
+    pub json: Value,
+}
+
+impl<'de, T: DeserializeOwned> Deserialize<'de> for Document<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let json = Value::deserialize(deserializer)?;
+        let fields = T::deserialize(&json).map_err(D::Error::custom)?;
+        Ok(Self { fields, json })
+    }
+}
+
 impl AdminArgs {
     /// Returns the JSON document at `path`.
-    pub fn get(&self, path: &str) -> Result<Value, AdminError> {
+    pub fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, AdminError> {
         self.request(path)?
             .json(self.selected.get().map_or("", String::as_str))
     }
@@ -141,9 +160,9 @@ impl AdminArgs {
             path.starts_with("/api/v1/status") || path.starts_with("/api/v1/problems");
         if !tells_itself
             && answer.as_ref().is_ok_and(|reply| reply.has_waiting_edits)
-            && let Ok(status) =
-                self::get(&address, "/api/v1/status", None).and_then(|it| it.json(&address))
-            && let Some(message) = waiting_edits(&status)
+            && let Ok(status) = self::get(&address, "/api/v1/status", None)
+                .and_then(|it| it.json::<StatusResponse>(&address))
+            && let Some(message) = waiting_edits(&status.sources)
         {
             errln!("warning: {}", printable(message));
         }
@@ -151,25 +170,6 @@ impl AdminArgs {
         self.selected.get_or_init(|| address);
         answer
     }
-
-    /// Prints `answer` as JSON or as a table.
-    pub(super) fn print(
-        &self,
-        answer: &Value,
-        table: impl FnOnce(&Value) -> EscapedText,
-    ) -> Result<(), AdminError> {
-        let text = match self.output {
-            AdminOutput::Json => EscapedText::json(answer)?,
-            AdminOutput::Table | AdminOutput::Wide => table(answer),
-        };
-        Ok(text.print()?)
-    }
-}
-
-/// Returns why edits are waiting, according to a gateway's `status`.
-pub(super) fn waiting_edits(status: &Value) -> Option<&str> {
-    let mut sources = status["sources"].as_array()?.iter();
-    sources.find(|source| source.get("refused").is_some())?["last_error"].as_str()
 }
 
 fn local(port: u16) -> String {
@@ -307,7 +307,7 @@ impl AdminReply {
             .collect()
     }
 
-    pub fn json(&self, address: &str) -> Result<Value, AdminError> {
+    pub fn json<T: DeserializeOwned>(&self, address: &str) -> Result<T, AdminError> {
         let unexpected = |problem: String| AdminError::Answer {
             address: address.into(),
             problem,

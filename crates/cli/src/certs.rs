@@ -12,15 +12,17 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use portcullis_admin::api::CertificatesResponse;
+use portcullis_admin::api::certificates::CertificateJson;
+use portcullis_admin::monitor::checks::issuance::NameStatus;
 use portcullis_base::clock::{self, Timestamp};
 use portcullis_certs::lifetime::warning_period;
+use portcullis_certs::revocation::RevocationVerdict;
 use portcullis_store::decisions::Decision;
-use serde::Deserialize;
-use serde_json::Value;
+use serde::Serialize;
 
 use super::admin::{AdminOutput, encoded};
-use super::cluster::comparison::Aspect;
-use super::fields::{list, string};
+use super::fields::{or_empty, word};
 use super::output::{EscapedText, Tone, wrong_usage};
 use super::report::{AdminReport, TargetArgs, WatchArgs};
 use super::table::{Cell, Column, TableLayout, TextTable, Width};
@@ -72,57 +74,6 @@ enum CertsCommand {
     Wait(Box<wait::WaitArgs>),
 }
 
-/// The fields of `/api/v1/certificates` that this command uses. Missing fields are empty, because
-/// the gateway may be a different version.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct CertificateRow {
-    names: Vec<String>,
-    secret: Option<String>,
-    serial: String,
-    algorithm: String,
-    key_bits: Option<usize>,
-    not_before: Option<String>,
-    not_after: Option<String>,
-    /// The earliest expiry date in the chain.
-    expires: Option<String>,
-    issuer: String,
-    held: Option<String>,
-    hosts: Vec<String>,
-    default: bool,
-    ocsp: OcspColumns,
-    revocation: RevocationColumns,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct RevocationColumns {
-    verdict: String,
-    crl: Option<CheckColumns>,
-    ari: Option<CheckColumns>,
-}
-
-/// The result of a CRL or ARI check.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct CheckColumns {
-    verdict: String,
-    reason: Option<String>,
-    window_end: Option<String>,
-    explanation_url: Option<String>,
-    last_error: Option<String>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct OcspColumns {
-    state: String,
-    this_update: Option<String>,
-    next_update: Option<String>,
-    next_fetch: Option<String>,
-    last_error: Option<String>,
-}
-
 impl CertsArgs {
     /// Prints the table to standard output.
     ///
@@ -150,17 +101,15 @@ impl CertsArgs {
         if let Some(name) = &self.name {
             let report = AdminReport {
                 path: &format!("/api/v1/issuance?name={}", encoded(name)),
-                aspect: Aspect::Issuance,
                 table: &|answer, layout| issuance(name, answer, layout),
-                fails: |answer| answer["served"] != true,
+                fails: |answer| !answer.served,
             };
             return self.target.print(&report, WatchArgs::default());
         }
 
-        let table = &|answer: &Value, layout| self.render(answer, layout);
+        let table = &|answer: &CertificatesResponse, layout| self.render(answer, layout);
         let report = AdminReport {
             path: "/api/v1/certificates",
-            aspect: Aspect::Certificates,
             table,
             fails: |_| false,
         };
@@ -174,7 +123,7 @@ impl CertsArgs {
 
     /// Renders the table that the flags select. By default, these are the served certificates,
     /// followed by any fallbacks and other expiring objects.
-    fn render(&self, answer: &Value, layout: TableLayout) -> EscapedText {
+    fn render(&self, answer: &CertificatesResponse, layout: TableLayout) -> EscapedText {
         if self.ocsp {
             return ocsp_table(answer, layout);
         }
@@ -205,17 +154,17 @@ impl CertsArgs {
     }
 }
 
-fn issuance(name: &str, answer: &Value, layout: TableLayout) -> EscapedText {
+fn issuance(name: &str, answer: &NameStatus, layout: TableLayout) -> EscapedText {
     let mut table = TextTable::new([
         Column::essential("NAME"),
         Column::essential("STATE"),
         Column::essential("CERTIFICATE").wrapped(),
     ]);
-    table.add([name, string(answer, "state"), string(answer, "message")].map(Cell::from));
+    table.add([name, &answer.state, &answer.message].map(Cell::from));
     table.render(layout)
 }
 
-fn table(answer: &Value, now: Timestamp, layout: TableLayout) -> EscapedText {
+fn table(answer: &CertificatesResponse, now: Timestamp, layout: TableLayout) -> EscapedText {
     let mut table = TextTable::new([
         Column::essential("NAMES"),
         Column::useful("SOURCE"),
@@ -226,13 +175,13 @@ fn table(answer: &Value, now: Timestamp, layout: TableLayout) -> EscapedText {
         Column::optional("OCSP"),
         Column::optional("HOSTS"),
     ]);
-    for certificate in certificates(answer) {
-        table.add(cells(&certificate, now, layout));
+    for certificate in &answer.certificates {
+        table.add(cells(certificate, now, layout));
     }
     table.render(layout)
 }
 
-fn ocsp_table(answer: &Value, layout: TableLayout) -> EscapedText {
+fn ocsp_table(answer: &CertificatesResponse, layout: TableLayout) -> EscapedText {
     let head = [
         Column::essential("NAMES"),
         Column::useful("SOURCE"),
@@ -243,14 +192,14 @@ fn ocsp_table(answer: &Value, layout: TableLayout) -> EscapedText {
         Column::essential("LAST ERROR").wrapped(),
     ];
     let mut table = TextTable::new(head);
-    for certificate in certificates(answer) {
-        table.add(staple_cells(&certificate));
+    for certificate in &answer.certificates {
+        table.add(staple_cells(certificate));
     }
     table.render(layout)
 }
 
 /// Renders the `--revocation` table: what OCSP, the CRL and ARI say about each certificate.
-fn revocation_table(answer: &Value, layout: TableLayout) -> EscapedText {
+fn revocation_table(answer: &CertificatesResponse, layout: TableLayout) -> EscapedText {
     let mut table = TextTable::new([
         Column::essential("NAMES"),
         Column::useful("SOURCE"),
@@ -261,66 +210,56 @@ fn revocation_table(answer: &Value, layout: TableLayout) -> EscapedText {
         Column::useful("RENEW BY"),
         Column::essential("DETAILS").wrapped(),
     ]);
-    for CertificateRow {
-        names,
-        secret,
-        ocsp,
-        revocation,
-        ..
-    } in certificates(answer)
-    {
-        let crl = revocation.crl.unwrap_or_default();
-        let ari = revocation.ari.unwrap_or_default();
+    for certificate in &answer.certificates {
+        let crl = certificate.revocation.crl.as_ref();
+        let ari = certificate.revocation.ari.as_ref();
         let details = [
-            crl.reason,
-            ari.explanation_url,
-            crl.last_error,
-            ari.last_error,
+            crl.and_then(|crl| crl.reason.as_deref()),
+            ari.and_then(|ari| ari.explanation_url.as_deref()),
+            crl.and_then(|crl| crl.last_error.as_deref()),
+            ari.and_then(|ari| ari.last_error.as_deref()),
         ];
         let details: Vec<_> = details.into_iter().flatten().collect();
 
         table.add([
-            abbreviated(&names).into(),
-            secret.as_deref().unwrap_or("(generated)").into(),
-            state(&revocation.verdict),
-            state(&ocsp.state),
-            state(&crl.verdict),
-            state(&ari.verdict),
-            ari.window_end.unwrap_or_default().into(),
+            abbreviated(&certificate.names).into(),
+            certificate
+                .secret
+                .as_deref()
+                .unwrap_or("(generated)")
+                .into(),
+            state(certificate.revocation.verdict),
+            state(certificate.ocsp.state),
+            state(crl.map(|crl| crl.verdict)),
+            state(ari.map(|ari| ari.verdict)),
+            or_empty(&ari.and_then(|ari| ari.window_end)).into(),
             details.join("; ").into(),
         ]);
     }
     table.render(layout)
 }
 
-fn certificates(answer: &Value) -> impl Iterator<Item = CertificateRow> {
-    list(answer, "certificates")
-        .iter()
-        .map(|row| serde_json::from_value(row.clone()).unwrap_or_default())
-}
-
-fn staple_cells(certificate: &CertificateRow) -> [Cell; 7] {
-    let CertificateRow {
+fn staple_cells(certificate: &CertificateJson) -> [Cell; 7] {
+    let CertificateJson {
         names,
         secret,
         ocsp,
         ..
     } = certificate;
-    let optional = |text: &Option<String>| Cell::from(text.as_deref().unwrap_or_default());
     [
         abbreviated(names).into(),
         secret.as_deref().unwrap_or("(generated)").into(),
-        state(&ocsp.state),
-        optional(&ocsp.this_update),
-        optional(&ocsp.next_update),
-        optional(&ocsp.next_fetch),
-        optional(&ocsp.last_error),
+        state(ocsp.state),
+        or_empty(&ocsp.this_update).into(),
+        or_empty(&ocsp.next_update).into(),
+        or_empty(&ocsp.next_fetch).into(),
+        or_empty(&ocsp.last_error).into(),
     ]
 }
 
 /// Returns one row of the default table.
-fn cells(certificate: &CertificateRow, now: Timestamp, layout: TableLayout) -> [Cell; 8] {
-    let CertificateRow {
+fn cells(certificate: &CertificateJson, now: Timestamp, layout: TableLayout) -> [Cell; 8] {
+    let CertificateJson {
         names,
         secret,
         serial,
@@ -350,7 +289,7 @@ fn cells(certificate: &CertificateRow, now: Timestamp, layout: TableLayout) -> [
         },
         expiry(certificate, now),
         issuer.into(),
-        state(&ocsp.state),
+        state(ocsp.state),
         hosts.into(),
     ]
 }
@@ -382,13 +321,8 @@ fn serial_cell(serial: &str, layout: TableLayout) -> Cell {
 }
 
 /// Returns the expiry date and the time left, in a color that shows how urgent a renewal is.
-fn expiry(certificate: &CertificateRow, now: Timestamp) -> Cell {
-    let time = |text: &Option<String>| Timestamp::from_rfc3339(text.as_ref()?);
-
-    // `expires` covers the whole chain, but a gateway of another version may not send it.
-    let Some(end) = time(&certificate.expires).or_else(|| time(&certificate.not_after)) else {
-        return "".into();
-    };
+fn expiry(certificate: &CertificateJson, now: Timestamp) -> Cell {
+    let end = certificate.expires.0;
     let Some(date) = end.to_date_time().map(|end| end.date()) else {
         return "".into();
     };
@@ -397,17 +331,16 @@ fn expiry(certificate: &CertificateRow, now: Timestamp) -> Cell {
         return Cell::new(format!("{date} (expired)"), Tone::Bad);
     }
 
-    let start = time(&certificate.not_before).unwrap_or(Timestamp::EPOCH);
-    let period = warning_period(start, end);
+    let period = warning_period(certificate.not_before.0, end);
 
     // The most urgent condition comes first. A held renewal is a new certificate that the gateway
     // refuses to serve because clients may reject it. The second half of the warning period counts
     // as critical.
-    let (note, tone) = match certificate.revocation.verdict.as_str() {
-        "revoked" => (", revoked", Tone::Bad),
-        "revocation_announced" => (", revocation announced", Tone::Bad),
+    let (note, tone) = match certificate.revocation.verdict {
+        RevocationVerdict::Revoked => (", revoked", Tone::Bad),
+        RevocationVerdict::RevocationAnnounced => (", revocation announced", Tone::Bad),
         _ if certificate.held.is_some() => (", renewal held", Tone::Bad),
-        "renewal_overdue" => (", renewal overdue", Tone::Warning),
+        RevocationVerdict::RenewalOverdue => (", renewal overdue", Tone::Warning),
         _ if left <= period / 2 => ("", Tone::Bad),
         _ if left <= period => ("", Tone::Warning),
         _ => ("", Tone::Plain),
@@ -422,8 +355,9 @@ fn expiry(certificate: &CertificateRow, now: Timestamp) -> Cell {
 }
 
 /// Returns a colored cell for an OCSP state or a revocation verdict.
-fn state(state: &str) -> Cell {
-    let tone = match state {
+fn state(state: impl Serialize) -> Cell {
+    let state = word(state);
+    let tone = match &*state {
         "good" => Tone::Good,
         "revoked" | "revocation_announced" | "error" => Tone::Bad,
         "pending" | "issuer_unknown" | "unknown" | "renewal_overdue" => Tone::Warning,
@@ -438,20 +372,20 @@ mod tests {
     use time::macros::datetime;
 
     use super::*;
+    use crate::fields::decoded;
 
     #[test]
     fn lists_each_certificate() {
         let answer = json!({ "certificates": [
             { "names": ["ingress.local"], "secret": null, "serial": "01", "algorithm": "ECDSA P-256",
-              "not_after": "2027-11-30T00:00:00Z", "hosts": [], "default": true, "ocsp": { "state": "no_responder" } },
+              "expires": "2027-11-30T00:00:00Z", "hosts": [], "default": true, "ocsp": { "state": "no_responder" } },
             { "names": ["a.example", "b.example", "c.example"], "secret": "shop/tls", "serial": "0123456789abcdef",
-              "algorithm": "RSA", "key_bits": 3072, "not_after": "2026-12-03T12:00:00Z", "hosts": ["a.example"], "default": false,
+              "algorithm": "RSA", "key_bits": 3072, "expires": "2026-12-03T12:00:00Z", "hosts": ["a.example"], "default": false,
               "ocsp": { "state": "good" } },
-            { "not_after": "2026-11-01T00:00:00Z", "names": ["old.example"], "hosts": ["\u{1b}[2J"] },
-            "no object"
+            { "expires": "2026-11-01T00:00:00Z", "names": ["old.example"], "hosts": ["\u{1b}[2J"] },
         ] });
         let table = table(
-            &answer,
+            &decoded(answer),
             datetime!(2026-11-30 00:00 UTC).into(),
             TableLayout::PIPED,
         );
@@ -459,8 +393,7 @@ mod tests {
         NAMES                    SOURCE       SERIAL         ALGORITHM    EXPIRES               OCSP          HOSTS
         ingress.local            (generated)  01             ECDSA P-256  2027-11-30 (365d)     no_responder  (all other names)
         a.example, b.example +1  shop/tls     0123456789ab…  RSA 3072     2026-12-03 (3d)       good          a.example
-        old.example              (generated)                              2026-11-01 (expired)                \u{1b}[2J
-                                 (generated)
+        old.example              (generated)                              2026-11-01 (expired)  disabled      \u{1b}[2J
         ");
     }
 
@@ -468,21 +401,15 @@ mod tests {
     fn wide_output_has_the_whole_serial_number() {
         let answer = json!({ "certificates": [{ "serial": "0123456789abcdef" }] });
         let now = datetime!(2026-11-30 00:00 UTC).into();
-        let table = table(&answer, now, TableLayout::wide()).to_string();
+        let table = table(&decoded(answer), now, TableLayout::wide()).to_string();
         assert!(table.contains("0123456789abcdef"), "{table}");
     }
 
     #[test]
     fn the_color_of_the_expiry_follows_the_lifetime() {
-        let (not_before, not_after) = (
-            Some("2026-12-01T00:00:00Z".into()),
-            Some("2026-12-07T00:00:00Z".into()),
+        let certificate = decoded(
+            json!({ "not_before": "2026-12-01T00:00:00Z", "expires": "2026-12-07T00:00:00Z" }),
         );
-        let certificate = CertificateRow {
-            not_before,
-            not_after,
-            ..CertificateRow::default()
-        };
         for (now, left, tone) in [
             (datetime!(2026-12-04 00:00 UTC), "3d", Tone::Plain),
             (datetime!(2026-12-06 00:00 UTC), "24h", Tone::Warning),
@@ -502,7 +429,7 @@ mod tests {
               "revocation": { "verdict": "revoked", "crl": { "verdict": "revoked", "reason": "superseded" },
                               "ari": { "verdict": "unknown", "last_error": "timeout" } } },
         ] });
-        insta::assert_snapshot!(revocation_table(&answer, TableLayout::PIPED), @r"
+        insta::assert_snapshot!(revocation_table(&decoded(answer), TableLayout::PIPED), @r"
         NAMES      SOURCE    VERDICT  OCSP          CRL      ARI      RENEW BY  DETAILS
         a.example  shop/tls  revoked  no_responder  revoked  unknown            superseded; timeout
         ");
@@ -516,7 +443,7 @@ mod tests {
                         "next_update": "2026-12-06T12:00:00Z", "next_fetch": "2026-12-03T00:17:42Z" } },
             { "names": ["b.example"], "secret": "shop/other", "ocsp": { "state": "error", "last_error": "timeout" } },
         ] });
-        insta::assert_snapshot!(ocsp_table(&answer, TableLayout::PIPED), @r"
+        insta::assert_snapshot!(ocsp_table(&decoded(answer), TableLayout::PIPED), @r"
         NAMES      SOURCE      OCSP   THIS UPDATE           NEXT UPDATE           NEXT FETCH            LAST ERROR
         a.example  shop/tls    good   2026-11-29T12:00:00Z  2026-12-06T12:00:00Z  2026-12-03T00:17:42Z
         b.example  shop/other  error                                                                    timeout

@@ -3,11 +3,9 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use serde_json::Value;
+use portcullis_admin::api::changes::{ChangeJson, ChangesResponse};
 
 use super::admin::encoded;
-use super::cluster::comparison::Aspect;
-use super::fields::{file_or, list, number, string};
 use super::output::EscapedText;
 use super::report::{AdminReport, TargetArgs, WatchArgs};
 use super::table::{Column, TableLayout, TextTable};
@@ -38,7 +36,6 @@ impl ChangesArgs {
         let limit = self.limit;
         let report = AdminReport {
             path: &format!("/api/v1/changes?q={search}&kind={kind}&limit={limit}"),
-            aspect: Aspect::Changes,
             table: &|answer, layout| table(answer, limit, layout),
             fails: |_| false,
         };
@@ -47,8 +44,8 @@ impl ChangesArgs {
 }
 
 /// Renders at most `limit` changes. The merged response of several replicas can have more.
-fn table(answer: &Value, limit: usize, layout: TableLayout) -> EscapedText {
-    let changes = list(answer, "changes");
+fn table(answer: &ChangesResponse, limit: usize, layout: TableLayout) -> EscapedText {
+    let changes = &answer.changes;
     if changes.is_empty() {
         return EscapedText::from_line("No changes.");
     }
@@ -62,22 +59,22 @@ fn table(answer: &Value, limit: usize, layout: TableLayout) -> EscapedText {
     ]);
     for change in changes.iter().take(limit) {
         table.add([
-            string(change, "at").into(),
-            string(change, "text").into(),
-            file_or(change, "object").into(),
+            change.at.to_string().into(),
+            (&change.text).into(),
+            change.file.as_ref().unwrap_or(&change.object).into(),
             hosts(change).into(),
-            string(change, "detail").into(),
+            (&change.detail).into(),
         ]);
     }
     table.render(layout)
 }
 
 /// Returns the first host and the number of remaining hosts.
-fn hosts(change: &Value) -> String {
-    let [Value::String(first), others @ ..] = list(change, "hosts") else {
+fn hosts(change: &ChangeJson) -> String {
+    let [first, others @ ..] = &*change.hosts else {
         return String::new();
     };
-    match number(change, "more_hosts").saturating_add(others.len() as u64) {
+    match change.more_hosts.saturating_add(others.len()) {
         0 => first.clone(),
         more => format!("{first} +{more}"),
     }

@@ -1,7 +1,7 @@
 //! Queries a gateway's replicas in a cluster through port forwarding
 //! (`docs/adr/0073-a-kubectl-plugin.md`).
 
-mod aspects;
+pub mod aspects;
 pub mod comparison;
 pub mod pods;
 
@@ -13,7 +13,7 @@ use clap::Args;
 use portcullis_daemon::runtime;
 use portcullis_kube::{Api, ApiError, Overrides, connect_as_user};
 use portcullis_settings::value::parse_duration_up_to;
-use serde_json::Value;
+use serde::de::DeserializeOwned;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
@@ -152,11 +152,11 @@ impl ClusterClient {
     ///
     /// # Errors
     /// No replica can respond, because a permission is missing or an argument is invalid.
-    pub async fn get(
+    pub async fn get<T: DeserializeOwned>(
         &self,
         replica: &Replica,
         path: &str,
-    ) -> anyhow::Result<Result<Value, NoAnswer>> {
+    ) -> anyhow::Result<Result<T, NoAnswer>> {
         if let Some(phase) = &replica.not_running {
             return Ok(Err(format!("the pod is {phase}")));
         }

@@ -4,11 +4,11 @@ use std::net::IpAddr;
 use std::process::ExitCode;
 
 use clap::Args;
-use serde_json::Value;
+use portcullis_admin::api::explain::ExplainResponse;
+use portcullis_admin::api::explain::steps::StepState;
 
 use super::admin::encoded;
-use super::cluster::comparison::Aspect;
-use super::fields::{file_or, list, repair, state, string};
+use super::fields::{repair, state, word};
 use super::output::EscapedText;
 use super::report::{AdminReport, TargetArgs, WatchArgs};
 use super::table::{Column, TableLayout, TextTable};
@@ -52,34 +52,27 @@ impl ExplainRequestArgs {
 
         let report = AdminReport {
             path: &path,
-            aspect: Aspect::Steps,
             table: &table,
-            fails: |answer| answer["state"] == "fails",
+            fails: |answer| answer.state == StepState::Fails,
         };
         self.target.print(&report, WatchArgs::default())
     }
 }
 
-fn table(answer: &Value, layout: TableLayout) -> EscapedText {
+fn table(answer: &ExplainResponse, layout: TableLayout) -> EscapedText {
     let mut table = TextTable::new([
         Column::essential("STEP"),
         Column::essential("STATE"),
         Column::essential("WHAT HAPPENS").wrapped(),
     ]);
-    for step in list(answer, "steps") {
-        let text = string(step, "text");
-        let object = file_or(step, "object");
-        let text = if text.contains(object) {
-            text.to_owned()
-        } else {
-            format!("{text} ({object})")
+    for step in &answer.steps {
+        let text = &step.text;
+        let text = match step.file.as_ref().or(step.object.as_ref()) {
+            Some(object) if !text.contains(object) => format!("{text} ({object})"),
+            _ => text.clone(),
         };
-        table.add([
-            string(step, "stage").into(),
-            state(string(step, "state")),
-            text.into(),
-        ]);
-        for line in repair(step) {
+        table.add([word(step.stage).into(), state(step.state), text.into()]);
+        for line in step.repair.iter().flat_map(repair) {
             table.add(["".into(), "".into(), line]);
         }
     }
@@ -87,11 +80,10 @@ fn table(answer: &Value, layout: TableLayout) -> EscapedText {
     let mut text = table.render(layout);
     text.line(format_args!(
         "This assumes {} from {}.",
-        string(answer, "method"),
-        string(answer, "client")
+        answer.method, answer.client
     ));
     text.line("To change that, use --client, --method or --header.");
-    if let Some(port) = answer["mapped_port"].as_u64() {
+    if let Some(port) = answer.mapped_port {
         text.line(format_args!(
             "Whether the URL's port leads to the gateway's port {port} was not checked."
         ));

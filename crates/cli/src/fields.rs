@@ -1,20 +1,22 @@
-//! Accessors for the fields of admin port responses. Missing fields are empty, because the gateway
-//! may be a different version.
+//! Presents the fields that several responses of the admin port have in common.
 
+use portcullis_admin::monitor::hosts::Weight;
+use portcullis_admin::monitor::problem::Instructions;
 use portcullis_base::names::object::{PASSWORD_FILE, site_key};
-use serde_json::Value;
+use serde::Serialize;
 
 use super::output::Tone;
 use super::table::Cell;
 
-pub fn string<'a>(value: &'a Value, key: &str) -> &'a str {
-    value[key].as_str().unwrap_or_default()
+/// Returns the word that the API uses for a variant of an enum.
+pub fn word(variant: impl Serialize) -> String {
+    let json = serde_json::to_value(variant).unwrap_or_default();
+    json.as_str().unwrap_or_default().into()
 }
 
-/// Returns the certificate file that the Secret in `key` stands for, or else the `key` field
-/// itself.
-pub fn file_or<'a>(value: &'a Value, key: &str) -> &'a str {
-    value["file"].as_str().unwrap_or_else(|| string(value, key))
+/// Returns the text of an optional field, or an empty one.
+pub fn or_empty(field: &Option<impl ToString>) -> String {
+    field.as_ref().map(ToString::to_string).unwrap_or_default()
 }
 
 /// Names an object as its user knows it, such as `Ingress shop/web` or `site example.com`.
@@ -27,17 +29,10 @@ pub fn describe_object(kind: &str, namespace: &str, name: &str) -> String {
     }
 }
 
-pub fn number(value: &Value, key: &str) -> u64 {
-    value[key].as_u64().unwrap_or_default()
-}
-
-pub fn list<'a>(value: &'a Value, key: &str) -> &'a [Value] {
-    value[key].as_array().map_or(&[], Vec::as_slice)
-}
-
 /// Returns a colored cell for a host's state or a diagnostic's severity.
-pub fn state(word: &str) -> Cell {
-    let tone = match word {
+pub fn state(state: impl Serialize) -> Cell {
+    let word = word(state);
+    let tone = match &*word {
         "fails" | "error" => Tone::Bad,
         "degraded" | "warning" => Tone::Warning,
         _ => Tone::Plain,
@@ -46,20 +41,33 @@ pub fn state(word: &str) -> Cell {
 }
 
 /// Returns a backend's weight in percent, or an empty string for a rule's only backend.
-pub fn share(backend: &Value) -> String {
-    match (backend["weight"].as_f64(), backend["total_weight"].as_f64()) {
-        (Some(weight), Some(total)) => format!("{}%", (weight * 10_000.0 / total).round() / 100.0),
-        _ => String::new(),
-    }
+pub fn share(weight: Option<Weight>) -> String {
+    let Some(Weight {
+        weight,
+        total_weight,
+    }) = weight
+    else {
+        return String::new();
+    };
+    format!(
+        "{}%",
+        (weight as f64 * 10_000.0 / total_weight as f64).round() / 100.0
+    )
 }
 
-/// Returns the lines of the `repair` field.
-pub fn repair(value: &Value) -> impl Iterator<Item = Cell> {
-    let text = value["repair"]["text"]
-        .as_str()
-        .map(|text| Cell::from(format!("{text}:")));
-    let code = string(&value["repair"], "code")
+/// Returns the lines of a repair.
+pub fn repair(repair: &Instructions) -> impl Iterator<Item = Cell> {
+    let code = repair
+        .code
         .lines()
         .map(|line| Cell::code(format!("  {line}")));
-    text.into_iter().chain(code)
+    [Cell::from(format!("{}:", repair.text))]
+        .into_iter()
+        .chain(code)
+}
+
+/// Decodes a response that has only the fields in `json`.
+#[cfg(test)]
+pub fn decoded<T: serde::de::DeserializeOwned>(json: serde_json::Value) -> T {
+    serde_json::from_value(json).unwrap()
 }

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use anyhow::{Context, bail};
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use portcullis_admin::api::{GrantsResponse, NameJson};
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::choices::SecretAccess;
 use portcullis_store::grants::is_api_name;
@@ -13,7 +14,6 @@ use serde_json::{Value, json};
 
 use super::admin::{AdminArgs, AdminOutput};
 use super::cluster::{CONCURRENT, ClusterClient};
-use super::fields::{list, string};
 use super::output::EscapedText;
 use super::own_container;
 use super::report::TargetArgs;
@@ -42,11 +42,11 @@ pub struct GrantsArgs {
 }
 
 /// One replica's response, and the ServiceAccount that it runs as.
-struct GrantsResponse {
+struct ReplicaGrants {
     account: ObjectName,
     /// Whether the replica is known to run with `secret-access: all`.
     reads_all_secrets: bool,
-    document: Value,
+    document: GrantsResponse,
 }
 
 /// Permission for one account to read one Secret, or all Secrets in a namespace.
@@ -93,7 +93,7 @@ impl GrantsArgs {
 
     /// Returns the grants that any of the replicas needs. A grant is a Role and RoleBinding that
     /// let the gateway read one Secret, or all Secrets in a namespace.
-    fn grants(&self, answers: &[GrantsResponse]) -> anyhow::Result<BTreeSet<RoleGrant>> {
+    fn grants(&self, answers: &[ReplicaGrants]) -> anyhow::Result<BTreeSet<RoleGrant>> {
         let mut grants = BTreeSet::new();
         let mut invalid = BTreeSet::new();
         for answer in answers {
@@ -109,11 +109,11 @@ impl GrantsArgs {
             // that may read all Secrets cannot tell which of them are also granted, so it needs
             // every referenced one, as with `--all`.
             let wanted = if self.all || answer.reads_all_secrets {
-                "referenced"
+                &answer.document.referenced
             } else {
-                "missing"
+                &answer.document.missing
             };
-            for secret in list(&answer.document, wanted).iter().map(object_name) {
+            for secret in wanted.iter().map(object_name) {
                 // Tenants write these names. In a Role, an empty one would match all Secrets.
                 if !is_api_name(&secret) {
                     invalid.insert(secret);
@@ -138,15 +138,15 @@ impl GrantsArgs {
     }
 }
 
-fn ask_admin_port(admin: &AdminArgs) -> anyhow::Result<GrantsResponse> {
-    let document = admin.get(PATH)?;
+fn ask_admin_port(admin: &AdminArgs) -> anyhow::Result<ReplicaGrants> {
+    let document: GrantsResponse = admin.get(PATH)?;
 
     // With `--admin`, the gateway may not be the one in this container.
     let reads_all_secrets = admin.admin.is_none()
         && own_container::gateway_settings()
             .is_some_and(|settings| settings.secret_access == SecretAccess::All);
-    Ok(GrantsResponse {
-        account: object_name(&document["account"]),
+    Ok(ReplicaGrants {
+        account: object_name(&document.account.clone().unwrap_or_default()),
         reads_all_secrets,
         document,
     })
@@ -154,7 +154,7 @@ fn ask_admin_port(admin: &AdminArgs) -> anyhow::Result<GrantsResponse> {
 
 /// Queries all replicas. Unresponsive ones are skipped with a warning, because all replicas read
 /// the same objects.
-async fn ask_replicas(cluster: &ClusterClient) -> anyhow::Result<Vec<GrantsResponse>> {
+async fn ask_replicas(cluster: &ClusterClient) -> anyhow::Result<Vec<ReplicaGrants>> {
     let replicas = cluster.replicas().await?;
 
     // A replica that is not ready may not have read all objects that refer to Secrets.
@@ -172,7 +172,7 @@ async fn ask_replicas(cluster: &ClusterClient) -> anyhow::Result<Vec<GrantsRespo
     for (replica, reply) in replicas.into_iter().zip(replies) {
         match reply {
             // The account comes from the pod spec, so a compromised gateway cannot name another.
-            Ok(document) => answers.push(GrantsResponse {
+            Ok(document) => answers.push(ReplicaGrants {
                 account: replica.account,
                 reads_all_secrets: !replica.needs_grants,
                 document,
@@ -231,8 +231,8 @@ subjects:
     }
 }
 
-fn object_name(object: &Value) -> ObjectName {
-    ObjectName::new(string(object, "namespace"), string(object, "name"))
+fn object_name(object: &NameJson) -> ObjectName {
+    ObjectName::new(&object.namespace, &object.name)
 }
 
 fn parse_account(text: &str) -> Result<ObjectName, &'static str> {
@@ -247,6 +247,7 @@ mod tests {
     use clap::Parser;
 
     use super::*;
+    use crate::fields::decoded;
 
     #[derive(Parser)]
     struct Command {
@@ -266,10 +267,10 @@ mod tests {
         let args = Command::parse_from([&["grants"], flags].concat()).args;
         let account = ObjectName::new("edge", "gateway");
         let grants = args
-            .grants(&[GrantsResponse {
+            .grants(&[ReplicaGrants {
                 account,
                 reads_all_secrets: false,
-                document,
+                document: decoded(document),
             }])
             .unwrap();
 
@@ -300,10 +301,10 @@ mod tests {
     #[test]
     fn prints_all_references_before_the_switch() {
         let count = |reads_all_secrets| {
-            let answer = GrantsResponse {
+            let answer = ReplicaGrants {
                 account: ObjectName::new("edge", "gateway"),
                 reads_all_secrets,
-                document: json!({ "missing": [], "referenced": secrets(&["a/b"]) }),
+                document: decoded(json!({ "missing": [], "referenced": secrets(&["a/b"]) })),
             };
             Command::parse_from(["grants"])
                 .args
@@ -340,10 +341,10 @@ mod tests {
 
     #[test]
     fn an_unknown_account_must_be_named() {
-        let answers = [GrantsResponse {
-            account: object_name(&Value::Null),
+        let answers = [ReplicaGrants {
+            account: object_name(&NameJson::default()),
             reads_all_secrets: false,
-            document: json!({ "missing": secrets(&["a/b"]) }),
+            document: decoded(json!({ "missing": secrets(&["a/b"]) })),
         }];
         let grants = |line: &str| Command::parse_from(line.split(' ')).args.grants(&answers);
         assert!(grants("grants").is_err());

@@ -4,25 +4,15 @@ use std::cmp::Reverse;
 use std::process::ExitCode;
 
 use clap::Args;
-use serde_json::Value;
+use portcullis_admin::api::handshakes::{CountsJson, HandshakesResponse, HandshakesRow};
 
 use super::admin::encoded;
-use super::cluster::comparison::Aspect;
-use super::fields::{list, number, string};
 use super::output::EscapedText;
 use super::report::{AdminReport, TargetArgs, WatchArgs};
 use super::table::{Column, TableLayout, TextTable, Width};
 
 /// The width that the other columns leave in an 80-column line.
 const HOST_WIDTH: usize = 33;
-
-/// The fields with counts by name, and their titles.
-const PARAMETERS: [(&str, &str); 4] = [
-    ("versions", "version"),
-    ("cipher_suites", "suite"),
-    ("groups", "group"),
-    ("key_types", "key"),
-];
 
 /// Count the TLS versions, cipher suites, groups and key types that clients negotiate, by host
 #[derive(Args, Clone, Debug)]
@@ -43,7 +33,6 @@ impl HandshakesArgs {
         let query = encoded(search.unwrap_or_default());
         let report = AdminReport {
             path: &format!("/api/v1/handshakes?q={query}"),
-            aspect: Aspect::Handshakes,
             table: &|answer, layout| text(answer, search, layout),
             fails: |_| false,
         };
@@ -53,26 +42,26 @@ impl HandshakesArgs {
 
 /// Renders a row for each host and the overall details. With a search, renders the details of each
 /// matching host instead.
-fn text(answer: &Value, search: Option<&str>, layout: TableLayout) -> EscapedText {
-    let since = string(answer, "since");
+fn text(answer: &HandshakesResponse, search: Option<&str>, layout: TableLayout) -> EscapedText {
+    let since = answer.since;
     let mut text = EscapedText::from_line(format_args!("Completed TLS handshakes since {since}"));
-    if let Some(newest) = answer["newest_since"].as_str() {
+    if let Some(newest) = answer.newest_since {
         text.line(format_args!(
             "The newest replica has counted since {newest}"
         ));
     }
 
-    let mut hosts: Vec<_> = list(answer, "hosts").iter().collect();
+    let mut hosts: Vec<_> = answer.hosts.iter().collect();
     // Hosts with TLS 1.2 clients come first. The sort is repeated here, because merging replicas
     // changes the counts.
-    hosts.sort_by_key(|host| Reverse((tls12(host), number(host, "handshakes"))));
+    hosts.sort_by_key(|row| Reverse((tls12(&row.counts), row.counts.handshakes)));
 
     match search {
         None if hosts.is_empty() => text.line("No handshakes yet."),
         None => {
             text.line("");
             text.append(&host_table(&hosts, layout));
-            text.append(&details("All hosts", &answer["total"], layout));
+            text.append(&details("All hosts", &answer.total, layout));
         }
         Some(search) if hosts.is_empty() => {
             text.line(format_args!(
@@ -81,14 +70,14 @@ fn text(answer: &Value, search: Option<&str>, layout: TableLayout) -> EscapedTex
         }
         Some(_) => {
             for host in hosts {
-                text.append(&details(string(host, "host"), host, layout));
+                text.append(&details(&host.host, &host.counts, layout));
             }
         }
     }
     text
 }
 
-fn host_table(hosts: &[&Value], layout: TableLayout) -> EscapedText {
+fn host_table(hosts: &[&HandshakesRow], layout: TableLayout) -> EscapedText {
     let mut table = TextTable::new([
         Column::essential("HOST"),
         Column::essential("HANDSHAKES"),
@@ -96,31 +85,30 @@ fn host_table(hosts: &[&Value], layout: TableLayout) -> EscapedText {
         Column::useful("POST-QUANTUM"),
         Column::optional("RESUMED"),
     ]);
-    for host in hosts {
-        let name = string(host, "host");
+    for HandshakesRow { host: name, counts } in hosts {
         table.add([
             match layout.width {
                 Width::Piped => shortened(name).into(),
                 Width::Terminal(_) | Width::Wide => name.into(),
             },
-            number(host, "handshakes").to_string().into(),
-            tls12(host).to_string().into(),
-            share(number(host, "post_quantum"), host).into(),
-            share(number(host, "resumed"), host).into(),
+            counts.handshakes.to_string().into(),
+            tls12(counts).to_string().into(),
+            share(counts.post_quantum, counts).into(),
+            share(counts.resumed, counts).into(),
         ]);
     }
     table.render(layout)
 }
 
 /// Lists each value that clients have negotiated, the most frequent of each kind first.
-fn details(title: &str, counts: &Value, layout: TableLayout) -> EscapedText {
+fn details(title: &str, counts: &CountsJson, layout: TableLayout) -> EscapedText {
     let mut text = EscapedText::from_line("");
     text.line(title);
     let [post_quantum, resumed, http3] =
-        ["post_quantum", "resumed", "http3"].map(|key| share(number(counts, key), counts));
+        [counts.post_quantum, counts.resumed, counts.http3].map(|count| share(count, counts));
     text.line(format_args!(
         "{} in total: {post_quantum} post-quantum, {resumed} resumed, {http3} HTTP/3",
-        number(counts, "handshakes")
+        counts.handshakes
     ));
 
     let mut table = TextTable::new([
@@ -130,17 +118,22 @@ fn details(title: &str, counts: &Value, layout: TableLayout) -> EscapedText {
         Column::useful("SHARE"),
         Column::optional("LAST SEEN"),
     ]);
-    for (key, kind) in PARAMETERS {
-        let mut usages: Vec<_> = counts[key].as_object().into_iter().flatten().collect();
-        usages.sort_by_key(|(_, usage)| Reverse(number(usage, "count")));
+    for (kind, usages) in [
+        ("version", &counts.versions),
+        ("suite", &counts.cipher_suites),
+        ("group", &counts.groups),
+        ("key", &counts.key_types),
+    ] {
+        let mut usages = Vec::from_iter(usages);
+        usages.sort_by_key(|(_, usage)| Reverse(usage.count));
         for (name, usage) in usages {
-            let count = number(usage, "count");
+            let count = usage.count;
             table.add([
                 kind.into(),
                 name.into(),
                 count.to_string().into(),
                 share(count, counts).into(),
-                string(usage, "last").into(),
+                usage.last.to_string().into(),
             ]);
         }
     }
@@ -148,14 +141,17 @@ fn details(title: &str, counts: &Value, layout: TableLayout) -> EscapedText {
     text
 }
 
-fn tls12(counts: &Value) -> u64 {
-    number(&counts["versions"]["TLSv1.2"], "count")
+fn tls12(counts: &CountsJson) -> u64 {
+    counts
+        .versions
+        .get("TLSv1.2")
+        .map_or(0, |usage| usage.count)
 }
 
 /// Formats `count` as a share of all handshakes. Rounding must not hide the last old client, so 0%
 /// means none and 100% means all.
-fn share(count: u64, counts: &Value) -> String {
-    let all = number(counts, "handshakes");
+fn share(count: u64, counts: &CountsJson) -> String {
+    let all = counts.handshakes;
     let percent = count as f64 * 100.0 / all as f64;
     if count == 0 {
         "0%".into()
@@ -186,10 +182,11 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::fields::decoded;
 
     #[test]
     fn shares_never_round_to_0_or_100_percent() {
-        let counts = json!({"handshakes": 10_000});
+        let counts = decoded(json!({"handshakes": 10_000}));
         assert_eq!(
             [0, 1, 100, 5000, 9900, 9999, 10_000].map(|count| share(count, &counts)),
             ["0%", "<1%", "1%", "50%", "99%", ">99%", "100%"]
@@ -205,7 +202,7 @@ mod tests {
             "versions": {"TLSv1.2": usage}, "cipher_suites": {"ECDHE-ECDSA-CHACHA20-POLY1305": usage},
         });
         let text = text(
-            &json!({"hosts": [counts], "total": counts}),
+            &decoded(json!({"hosts": [counts], "total": counts})),
             None,
             TableLayout::PIPED,
         );

@@ -3,11 +3,11 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use serde_json::Value;
+use portcullis_admin::api::routes::{HostsResponse, RouteJson};
+use portcullis_admin::api::verdicts::{VerdictJson, VerdictsResponse};
 
 use super::admin::{AdminOutput, encoded};
-use super::cluster::comparison::Aspect;
-use super::fields::{list, number, share, state, string};
+use super::fields::{or_empty, share, state};
 use super::output::EscapedText;
 use super::ports;
 use super::report::{AdminReport, TargetArgs, WatchArgs};
@@ -38,20 +38,19 @@ impl HostsArgs {
         let group = !self.all && self.target.admin.output != AdminOutput::Json;
         let search = encoded(self.search.as_deref().unwrap_or_default());
 
-        let report = if self.routes {
-            AdminReport {
+        if self.routes {
+            let report = AdminReport {
                 path: &format!("/api/v1/hosts?q={search}"),
-                aspect: Aspect::Routes,
                 table: &route_table,
                 fails: |_| false,
-            }
-        } else {
-            AdminReport {
-                path: &format!("/api/v1/verdicts?group={group}&q={search}"),
-                aspect: Aspect::Hosts,
-                table: &table,
-                fails: |_| false,
-            }
+            };
+            return self.target.print(&report, self.watch);
+        }
+
+        let report = AdminReport {
+            path: &format!("/api/v1/verdicts?group={group}&q={search}"),
+            table: &table,
+            fails: |_| false,
         };
         self.target.print(&report, self.watch)
     }
@@ -59,7 +58,7 @@ impl HostsArgs {
 
 /// Renders one row for each host, or group of hosts with one cause, followed by the TCP and UDP
 /// services.
-fn table(answer: &Value, layout: TableLayout) -> EscapedText {
+fn table(answer: &VerdictsResponse, layout: TableLayout) -> EscapedText {
     let mut table = TextTable::new([
         Column::essential("HOST"),
         Column::essential("STATE"),
@@ -74,50 +73,44 @@ fn table(answer: &Value, layout: TableLayout) -> EscapedText {
         Column::optional("ACCESS").wrapped(),
     ]);
 
-    for host in list(answer, "hosts") {
-        let name = string(host, "host");
-        let endpoints = &host["endpoints"];
-        let rate = |key| host[key].as_f64().unwrap_or_default();
+    for host in &answer.hosts {
+        let name = &host.host;
+        let endpoints = host.endpoints;
         table.add([
             // Hosts that fail for the same cause share a row, and `more` counts the ones that it
             // does not name.
-            match number(host, "more") {
+            match host.more {
                 0 => name.into(),
                 more => format!("{name} +{more}").into(),
             },
-            state(string(host, "state")),
-            string(host, "symptom").into(),
-            format!(
-                "{}/{}",
-                number(endpoints, "ready"),
-                number(endpoints, "all")
-            )
-            .into(),
-            format!("{:.1}", rate("rate")).into(),
-            format!("{:.1}%", rate("error_rate") * 100.0).into(),
-            format!("{:.1}%", rate("abandoned_rate") * 100.0).into(),
+            state(host.state),
+            (&host.symptom).into(),
+            format!("{}/{}", endpoints.ready, endpoints.all).into(),
+            format!("{:.1}", host.rate).into(),
+            format!("{:.1}%", host.error_rate * 100.0).into(),
+            format!("{:.1}%", host.abandoned_rate * 100.0).into(),
             latency(host).into(),
-            string(host, "since").into(),
-            match string(host, "cause") {
+            or_empty(&host.since).into(),
+            match &host.cause {
                 // A host can have configuration errors without a problem that affects its clients.
-                "" if number(host, "configuration_errors") > 0 => "configuration error".into(),
-                cause => cause.into(),
+                None if host.configuration_errors > 0 => "configuration error".into(),
+                cause => or_empty(cause).into(),
             },
-            string(host, "access").into(),
+            or_empty(&host.access).into(),
         ]);
     }
 
     let mut text = table.render(layout);
     text.append(&ports::table(
-        list(answer, "services"),
-        number(answer, "more_services"),
+        &answer.services,
+        answer.more_services,
         layout,
     ));
     text
 }
 
-fn latency(host: &Value) -> String {
-    match host["latency_ms"].as_f64() {
+fn latency(host: &VerdictJson) -> String {
+    match host.latency_ms {
         None => "-".into(),
         // The histogram has no buckets below 5 ms and above 10 s.
         Some(..5.0) => "<5ms".into(),
@@ -127,22 +120,22 @@ fn latency(host: &Value) -> String {
     }
 }
 
-fn destination(route: &Value) -> String {
-    match (route["backend"].as_str(), route["status"].as_u64()) {
+fn destination(route: &RouteJson) -> String {
+    match (&route.backend, route.status) {
         (Some(backend), _) => backend.into(),
         (None, Some(status)) => format!("responds with {status}"),
-        (None, None) => string(route, "unavailable").into(),
+        (None, None) => or_empty(&route.unavailable),
     }
 }
 
-fn defined_by(route: &Value) -> String {
-    let kind = route["kind"].as_str().unwrap_or("Ingress");
-    let owner = string(route, "ingress");
-    if let Some(key) = route["site"].as_str() {
+fn defined_by(route: &RouteJson) -> String {
+    let kind = route.kind.as_deref().unwrap_or("Ingress");
+    let owner = &route.ingress;
+    if let Some(key) = &route.site {
         return format!("site {key}");
     }
 
-    let parents = list(route, "parents").iter().filter_map(Value::as_str);
+    let parents = route.parents.iter().map(String::as_str);
     match Vec::from_iter(parents).join(", ") {
         parents if parents.is_empty() => format!("{kind} {owner}"),
         parents => format!("{kind} {owner} on {parents}"),
@@ -150,7 +143,7 @@ fn defined_by(route: &Value) -> String {
 }
 
 /// Renders the `--routes` table, with one row for each backend of each rule.
-fn route_table(answer: &Value, layout: TableLayout) -> EscapedText {
+fn route_table(answer: &HostsResponse, layout: TableLayout) -> EscapedText {
     let mut table = TextTable::new([
         Column::essential("HOST"),
         Column::essential("PATH").wrapped(),
@@ -159,21 +152,21 @@ fn route_table(answer: &Value, layout: TableLayout) -> EscapedText {
         Column::useful("ACCESS").wrapped(),
         Column::optional("DEFINED BY"),
     ]);
-    for host in list(answer, "hosts") {
-        for route in list(host, "routes") {
-            let selectors = list(route, "canary_by").iter().filter_map(Value::as_str);
-            let mut notes = vec![share(route)];
-            if route["canary"] == true {
+    for host in &answer.hosts {
+        for route in &host.routes {
+            let selectors = route.canary_by.iter().map(String::as_str);
+            let mut notes = vec![share(route.weight)];
+            if route.canary {
                 notes.push("canary".to_owned());
             }
             notes.extend(selectors.map(|selector| format!("by {selector}")));
 
             table.add([
-                string(host, "host").into(),
-                string(route, "path").into(),
+                (&host.host).into(),
+                (&route.path).into(),
                 destination(route).into(),
                 notes.join(", ").into(),
-                string(route, "access").into(),
+                or_empty(&route.access).into(),
                 defined_by(route).into(),
             ]);
         }

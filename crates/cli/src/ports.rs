@@ -1,10 +1,10 @@
 //! The table of ports in `portcullis status` and `portcullis hosts`.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
-use serde_json::Value;
+use portcullis_admin::api::ports::PortJson;
 
-use super::fields::{list, number, share, state, string};
+use super::fields::{or_empty, share, state};
 use super::output::{EscapedText, counted};
 use super::table::{Column, TableLayout, TextTable};
 
@@ -13,7 +13,7 @@ pub const LIMIT: usize = 100;
 
 /// Renders `ports` as a table after an empty line, or nothing if there are no ports. `more` is the
 /// number of ports that were left out.
-pub fn table(ports: &[Value], more: u64, layout: TableLayout) -> EscapedText {
+pub fn table(ports: &[PortJson], more: usize, layout: TableLayout) -> EscapedText {
     if ports.is_empty() {
         return EscapedText::default();
     }
@@ -28,19 +28,16 @@ pub fn table(ports: &[Value], more: u64, layout: TableLayout) -> EscapedText {
     for port in ports {
         // A port is defined by a Gateway listener, a setting or another object. The most specific
         // one is shown.
-        let origin = ["listener", "setting", "object"]
+        let origin = [&port.listener, &port.setting, &port.object]
             .into_iter()
-            .find_map(|key| port[key].as_str());
+            .find_map(Option::as_deref);
         table.add([
             address(port).into(),
-            string(port, "protocol").into(),
-            state(string(port, "state")),
+            (&port.protocol).into(),
+            state(port.state),
             origin.unwrap_or_default().into(),
             served(port).into(),
-            port["cause"]
-                .as_str()
-                .unwrap_or(string(port, "message"))
-                .into(),
+            or_empty(&port.cause.as_ref().or(port.message.as_ref())).into(),
         ]);
     }
 
@@ -52,12 +49,12 @@ pub fn table(ports: &[Value], more: u64, layout: TableLayout) -> EscapedText {
     text
 }
 
-fn address(port: &Value) -> String {
-    let address = string(port, "address")
-        .parse()
-        .ok()
-        .filter(|address: &IpAddr| !address.is_unspecified());
-    let number = u16::try_from(number(port, "port")).unwrap_or_default();
+fn address(port: &PortJson) -> String {
+    let address = port
+        .port
+        .address
+        .filter(|address| !address.is_unspecified());
+    let number = port.port.number;
     address.map_or(number.to_string(), |address| {
         SocketAddr::new(address, number).to_string()
     })
@@ -65,20 +62,18 @@ fn address(port: &Value) -> String {
 
 /// Describes what a port serves: its backends with their ready and total endpoints, and the number
 /// of hosts.
-fn served(port: &Value) -> String {
-    let backends = list(port, "backends").iter().map(|backend| {
-        let name = backend["backend"].as_str().unwrap_or("no backend");
-        let endpoints = &backend["endpoints"];
+fn served(port: &PortJson) -> String {
+    let backends = port.backends.iter().map(|backend| {
+        let name = backend.backend.as_deref().unwrap_or("no backend");
+        let endpoints = backend.endpoints;
         let text = format!(
             "{} {name} ({}/{})",
-            share(backend),
-            number(endpoints, "ready"),
-            number(endpoints, "all")
+            share(backend.weight),
+            endpoints.ready,
+            endpoints.all
         );
         text.trim_start().to_owned()
     });
-    let hosts = port["hosts"]
-        .as_u64()
-        .map(|count| counted(count as usize, "host"));
+    let hosts = port.hosts.map(|count| counted(count, "host"));
     backends.chain(hosts).collect::<Vec<_>>().join(", ")
 }

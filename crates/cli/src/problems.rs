@@ -4,13 +4,13 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::Args;
-use portcullis_admin::monitor::problem::NO_SPARE;
-use portcullis_base::diagnostics::Reason;
+use portcullis_admin::api::problems::{ProblemJson, ProblemsResponse};
+use portcullis_admin::monitor::problem::{NO_SPARE, ServingState};
+use portcullis_base::diagnostics::json::DiagnosticJson;
+use portcullis_base::diagnostics::{Reason, Severity};
 use portcullis_store::manifest::has_manifest_extension;
-use serde_json::Value;
 
-use super::cluster::comparison::Aspect;
-use super::fields::{describe_object, file_or, list, number, repair, state, string};
+use super::fields::{describe_object, or_empty, repair, state};
 use super::output::{EscapedText, Tone};
 use super::report::{AdminReport, TargetArgs, WatchArgs};
 use super::table::{Cell, Column, TableLayout, TextTable};
@@ -39,7 +39,6 @@ impl ProblemsArgs {
     pub fn run(self) -> anyhow::Result<ExitCode> {
         let report = AdminReport {
             path: "/api/v1/problems",
-            aspect: Aspect::Problems,
             table: &table,
             fails: if self.strict { fails_strictly } else { fails },
         };
@@ -47,39 +46,39 @@ impl ProblemsArgs {
     }
 }
 
-fn fails(answer: &Value) -> bool {
-    answer["not_ready_because"].is_string()
-        || list(answer, "problems")
+fn fails(answer: &ProblemsResponse) -> bool {
+    answer.not_ready_because.is_some()
+        || answer
+            .problems
             .iter()
-            .any(|problem| problem["state"] == "fails" || problem["symptom"] == NO_SPARE)
-        || list(answer, "diagnostics")
+            .any(|problem| problem.state == ServingState::Fails || problem.symptom == NO_SPARE)
+        || answer
+            .diagnostics
             .iter()
-            .any(|diagnostic| diagnostic["severity"] == "error")
+            .any(|diagnostic| diagnostic.severity == Severity::Error)
 }
 
-fn fails_strictly(answer: &Value) -> bool {
+fn fails_strictly(answer: &ProblemsResponse) -> bool {
     const EXPIRING: [Reason; 4] = [
         Reason::CertificateExpiring,
         Reason::RootExpiring,
         Reason::CaExpiring,
         Reason::CrlExpiring,
     ];
-    let is_expiring = |diagnostic: &Value| {
+    let is_expiring = |diagnostic: &DiagnosticJson| {
         EXPIRING
             .iter()
-            .any(|reason| diagnostic["reason"] == reason.as_str())
+            .any(|reason| diagnostic.reason == reason.as_str())
     };
 
-    fails(answer)
-        || !list(answer, "problems").is_empty()
-        || list(answer, "diagnostics").iter().any(is_expiring)
+    fails(answer) || !answer.problems.is_empty() || answer.diagnostics.iter().any(is_expiring)
 }
 
 /// Lists each problem with its effect and fix, and then the other diagnostics with their origin.
-fn table(answer: &Value, layout: TableLayout) -> EscapedText {
-    let problems = list(answer, "problems");
-    let diagnostics = list(answer, "diagnostics");
-    let unready = answer["not_ready_because"].as_str();
+fn table(answer: &ProblemsResponse, layout: TableLayout) -> EscapedText {
+    let problems = &answer.problems;
+    let diagnostics = &answer.diagnostics;
+    let unready = answer.not_ready_because.as_ref();
     if unready.is_none() && problems.is_empty() && diagnostics.is_empty() {
         return EscapedText::from_line("No problems.");
     }
@@ -90,80 +89,68 @@ fn table(answer: &Value, layout: TableLayout) -> EscapedText {
     ]);
     if let Some(reason) = unready {
         table.add([
-            state("fails"),
+            state(ServingState::Fails),
             format!("The gateway is not ready: {reason}.").into(),
         ]);
     }
 
     for problem in problems {
-        table.add([
-            state(string(problem, "state")),
-            string(problem, "message").into(),
-        ]);
+        table.add([state(problem.state), (&problem.message).into()]);
         table.add(["".into(), Cell::new(effect(problem), Tone::Faint)]);
         if let Some(change) = preceding_change(problem) {
             table.add(["".into(), Cell::new(change, Tone::Faint)]);
         }
-        for line in repair(problem) {
+        for line in repair(&problem.repair) {
             table.add(["".into(), line]);
         }
     }
     for diagnostic in diagnostics {
-        table.add([
-            state(string(diagnostic, "severity")),
-            string(diagnostic, "message").into(),
-        ]);
+        table.add([state(diagnostic.severity), (&diagnostic.message).into()]);
         table.add(["".into(), Cell::new(origin(diagnostic), Tone::Faint)]);
     }
     table.render(layout)
 }
 
-fn effect(problem: &Value) -> String {
-    let named = list(problem, "hosts").iter().chain(list(problem, "ports"));
-    let hosts: Vec<_> = named.filter_map(Value::as_str).collect();
-    let more = match number(problem, "more_hosts") + number(problem, "more_ports") {
+fn effect(problem: &ProblemJson) -> String {
+    let named = [&*problem.hosts, &problem.ports].concat().join(", ");
+    let more = match problem.more_hosts.saturating_add(problem.more_ports) {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
-    format!(
-        "{} since {}: {}{more}",
-        string(problem, "symptom"),
-        string(problem, "since"),
-        hosts.join(", ")
-    )
+    format!("{} since {}: {named}{more}", problem.symptom, problem.since)
 }
 
-fn preceding_change(problem: &Value) -> Option<String> {
-    let change = &problem["preceded_by"];
-    let at = change["at"].as_str()?;
-    let mut parts = vec![
-        string(change, "text"),
-        file_or(change, "object"),
-        string(change, "detail"),
-    ];
+fn preceding_change(problem: &ProblemJson) -> Option<String> {
+    let change = problem.preceded_by.as_ref()?;
+    let object = change.file.as_ref().unwrap_or(&change.object);
+    let mut parts = vec![change.text.as_str(), object, &change.detail];
     parts.retain(|part| !part.is_empty());
-    Some(format!("After the change at {at}: {}", parts.join(": ")))
+    Some(format!(
+        "After the change at {}: {}",
+        change.at,
+        parts.join(": ")
+    ))
 }
 
 /// Describes where a diagnostic comes from: its file, object, field and reason.
-fn origin(diagnostic: &Value) -> String {
-    let object = match ["kind", "namespace", "name"].map(|key| string(&diagnostic["object"], key)) {
-        ["Secret", "", name] => name.to_owned(),
-        [kind, namespace, name] => describe_object(kind, namespace, name),
-    };
-    let [file, field, reason] = ["file", "field", "reason"].map(|key| string(diagnostic, key));
+fn origin(diagnostic: &DiagnosticJson) -> String {
+    let DiagnosticJson { field, reason, .. } = diagnostic;
+    let file = or_empty(&diagnostic.file);
+    let object = diagnostic.object.clone().unwrap_or_default();
+    let is_secret = object.kind == "Secret";
+
     // A certificate file is represented as a Secret internally. The user wrote neither that Secret
     // nor its fields, so they are not named.
-    if diagnostic["object"]["kind"] == "Secret"
-        && !file.is_empty()
-        && !has_manifest_extension(Path::new(file))
-    {
+    if is_secret && !file.is_empty() && !has_manifest_extension(Path::new(&file)) {
         return format!("{file}, {reason}");
     }
 
-    let parts: Vec<_> = [file, object.trim(), field, reason]
-        .into_iter()
-        .filter(|part| !part.is_empty())
-        .collect();
+    let object = if is_secret && object.namespace.is_empty() {
+        object.name
+    } else {
+        describe_object(&object.kind, &object.namespace, &object.name)
+    };
+    let mut parts = vec![file.as_str(), object.trim(), field, reason];
+    parts.retain(|part| !part.is_empty());
     parts.join(", ")
 }

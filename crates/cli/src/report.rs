@@ -8,8 +8,9 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::Value;
 
-use super::admin::{AdminArgs, AdminError, AdminOutput};
-use super::cluster::comparison::{Aspect, ReplicaComparison};
+use super::admin::{AdminArgs, AdminError, AdminOutput, Document};
+use super::cluster::aspects::Aspect;
+use super::cluster::comparison::ReplicaComparison;
 use super::cluster::{ClusterArgs, ClusterClient};
 use super::output::{EscapedText, exit_code, wrong_usage};
 use super::table::TableLayout;
@@ -34,26 +35,24 @@ pub struct WatchArgs {
 }
 
 /// The request that a command sends to the gateway, and how it presents the response.
-pub struct AdminReport<'a> {
+pub struct AdminReport<'a, T> {
     /// The path and query on the admin port.
     pub path: &'a str,
-    /// The part of the response on which replicas must agree.
-    pub aspect: Aspect,
-    pub table: &'a dyn Fn(&Value, TableLayout) -> EscapedText,
+    pub table: &'a dyn Fn(&T, TableLayout) -> EscapedText,
     /// Decides whether the command exits with 1.
-    pub fails: fn(&Value) -> bool,
+    pub fails: fn(&T) -> bool,
 }
 
-enum ReportResponse {
-    One(Value),
-    Replicas(ReplicaComparison),
+enum ReportResponse<T> {
+    One(Document<T>),
+    Replicas(ReplicaComparison<T>),
 }
 
 impl TargetArgs {
     /// Prints the report once, or with `--watch` after each change.
-    pub fn print(
+    pub fn print<T: Aspect>(
         &self,
-        report: &AdminReport<'_>,
+        report: &AdminReport<'_, T>,
         WatchArgs { watch }: WatchArgs,
     ) -> anyhow::Result<ExitCode> {
         let cluster = self.connect()?;
@@ -95,12 +94,12 @@ impl TargetArgs {
 
     /// Prints the report and exits with 1, unless the replicas agree and all their tables are
     /// empty. This is meant for cron.
-    pub fn alert(&self, report: &AdminReport<'_>) -> anyhow::Result<ExitCode> {
+    pub fn alert<T: Aspect>(&self, report: &AdminReport<'_, T>) -> anyhow::Result<ExitCode> {
         let answer = self.fetch(self.connect()?.as_ref(), report)?;
         let layout = self.admin.output.layout();
         let is_empty = |document| (report.table)(document, layout).is_empty();
         let is_quiet = match &answer {
-            ReportResponse::One(document) => is_empty(document),
+            ReportResponse::One(document) => is_empty(&document.fields),
             ReportResponse::Replicas(comparison) => {
                 comparison.agrees() && comparison.answers().all(is_empty)
             }
@@ -119,24 +118,25 @@ impl TargetArgs {
         ClusterClient::connect(&self.cluster).map(Some)
     }
 
-    fn fetch(
+    fn fetch<T: Aspect>(
         &self,
         cluster: Option<&ClusterClient>,
-        report: &AdminReport<'_>,
-    ) -> anyhow::Result<ReportResponse> {
+        report: &AdminReport<'_, T>,
+    ) -> anyhow::Result<ReportResponse<T>> {
         match cluster {
-            Some(cluster) => ReplicaComparison::fetch(cluster, report.path, report.aspect)
-                .map(ReportResponse::Replicas),
+            Some(cluster) => {
+                ReplicaComparison::fetch(cluster, report.path).map(ReportResponse::Replicas)
+            }
             None => Ok(ReportResponse::One(self.admin.get(report.path)?)),
         }
     }
 
     /// Renders a response. With `watch`, JSON takes one line per update, and a table replaces the
     /// screen.
-    fn text(
+    fn text<T: Aspect>(
         &self,
-        answer: &ReportResponse,
-        report: &AdminReport<'_>,
+        answer: &ReportResponse<T>,
+        report: &AdminReport<'_, T>,
         watch: bool,
     ) -> io::Result<EscapedText> {
         let json = |value: &Value| {
@@ -148,11 +148,11 @@ impl TargetArgs {
         };
         let layout = self.admin.output.layout();
         let table = match (self.admin.output, answer) {
-            (AdminOutput::Json, ReportResponse::One(answer)) => return json(answer),
+            (AdminOutput::Json, ReportResponse::One(answer)) => return json(&answer.json),
             (AdminOutput::Json, ReportResponse::Replicas(comparison)) => {
                 return json(&comparison.json());
             }
-            (_, ReportResponse::One(answer)) => (report.table)(answer, layout),
+            (_, ReportResponse::One(answer)) => (report.table)(&answer.fields, layout),
             (_, ReportResponse::Replicas(comparison)) => comparison.text(report.table, layout),
         };
 
@@ -173,10 +173,11 @@ fn print_to_reader(text: &EscapedText) -> Result<bool, AdminError> {
         Err(error) => Err(AdminError::Write(error)),
     }
 }
-impl ReportResponse {
-    fn fails(&self, report: &AdminReport<'_>) -> bool {
+
+impl<T: Aspect> ReportResponse<T> {
+    fn fails(&self, report: &AdminReport<'_, T>) -> bool {
         match self {
-            Self::One(answer) => (report.fails)(answer),
+            Self::One(answer) => (report.fails)(&answer.fields),
             Self::Replicas(comparison) => {
                 !comparison.agrees() || comparison.answers().any(report.fails)
             }

@@ -9,11 +9,12 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use clap::{Args, value_parser};
+use portcullis_admin::api::StatusResponse;
+use portcullis_admin::view::waiting_edits;
+use portcullis_telemetry::generations::GenerationState;
 use rustix::process::{Pid, Signal, kill_process};
-use serde_json::Value;
 
-use super::admin::{AdminArgs, waiting_edits};
-use super::fields::{list, number};
+use super::admin::{AdminArgs, AdminOutput, Document};
 use super::output::EscapedText;
 
 /// Start a new generation of the gateway on this machine
@@ -44,7 +45,7 @@ pub enum RestartError {
         "cannot send a signal to process {pid}: {source}. Run this command on the same machine, \
          in the same container and as the same user."
     )]
-    Signal { pid: u64, source: std::io::Error },
+    Signal { pid: u32, source: std::io::Error },
     #[error("{0}")]
     Failed(String),
     #[error("it serves the last accepted configuration, without your edits. {0}")]
@@ -60,14 +61,14 @@ impl RestartArgs {
     /// No new generation is serving.
     pub fn run(self) -> anyhow::Result<ExitCode> {
         const POLL: Duration = Duration::from_millis(100);
-        let before = self.admin.get("/api/v1/status")?;
+        let before: StatusResponse = self.admin.get("/api/v1/status")?;
         let old = serving(&before);
 
         // SIGHUP makes the supervisor start a new generation, which is a gateway process with a
         // higher number that takes over from the current one.
         kill_process(local_supervisor(&before)?, Signal::HUP).map_err(|error| {
             RestartError::Signal {
-                pid: number(&before, "supervisor"),
+                pid: before.supervisor,
                 source: error.into(),
             }
         })?;
@@ -78,14 +79,20 @@ impl RestartArgs {
         while started.elapsed() < limit {
             sleep(POLL);
             // The admin port may be unavailable for a moment between two generations.
-            let Ok(status) = self.admin.get("/api/v1/status") else {
+            let Ok(Document {
+                fields: status,
+                json,
+            }) = self.admin.get("/api/v1/status")
+            else {
                 continue;
             };
             if serving(&status) > old {
-                self.admin.print(&status, |status| {
-                    EscapedText::from_line(format!("Generation {} is serving.", serving(status)))
-                })?;
-                return match waiting_edits(&status) {
+                if self.admin.output == AdminOutput::Json {
+                    EscapedText::json(&json)?.print()?;
+                } else {
+                    outln!("Generation {} is serving.", serving(&status));
+                }
+                return match waiting_edits(&status.sources) {
                     Some(why) => Err(RestartError::EditsWaiting(why.into()).into()),
                     None => Ok(ExitCode::SUCCESS),
                 };
@@ -93,13 +100,13 @@ impl RestartArgs {
 
             // A generation that is newer than the old one and still starting is the one that this
             // command has requested.
-            if newest(&status, "starting") > old {
+            if newest(&status, GenerationState::Starting) > old {
                 has_started = true;
-            } else if let Some(error) = status["last_restart_error"].as_str() {
+            } else if let Some(error) = &status.last_restart_error {
                 // An earlier restart's error stays in the status until the new generation starts,
                 // and must not be mistaken for this one's. A generation can also fail between two
                 // polls, and then only a different text shows that the error is new.
-                let is_new = has_started || before["last_restart_error"].as_str() != Some(error);
+                let is_new = has_started || before.last_restart_error.as_ref() != Some(error);
                 if is_new {
                     return Err(RestartError::Failed(error.replace('\n', "; ")).into());
                 }
@@ -111,20 +118,20 @@ impl RestartArgs {
 
 /// Returns the supervisor that a gateway's `status` names, if it runs on this machine. Through a
 /// forwarded port, the process IDs come from another machine and belong to unrelated programs here.
-pub(super) fn local_supervisor(status: &Value) -> Result<Pid, RestartError> {
-    let supervisor = number(status, "supervisor");
+pub(super) fn local_supervisor(status: &StatusResponse) -> Result<Pid, RestartError> {
+    let supervisor = status.supervisor;
     let pid = i32::try_from(supervisor)
         .ok()
         .and_then(Pid::from_raw)
         .ok_or(RestartError::NoSupervisor)?;
-    if find_supervisor(number(status, "pid")) != Some(supervisor) {
+    if find_supervisor(status.pid) != Some(supervisor) {
         return Err(RestartError::Elsewhere);
     }
     Ok(pid)
 }
 
 /// Returns the parent of a local process, if that process is a generation.
-fn find_supervisor(pid: u64) -> Option<u64> {
+fn find_supervisor(pid: u32) -> Option<u32> {
     let command = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
     command
         .split(|byte| *byte == 0)
@@ -139,16 +146,17 @@ fn find_supervisor(pid: u64) -> Option<u64> {
 }
 
 /// Returns the number of the newest serving generation, or 0.
-fn serving(status: &Value) -> u64 {
-    newest(status, "serving")
+fn serving(status: &StatusResponse) -> u64 {
+    newest(status, GenerationState::Serving)
 }
 
-fn newest(status: &Value, state: &str) -> u64 {
-    let matching = list(status, "generations")
+fn newest(status: &StatusResponse, state: GenerationState) -> u64 {
+    let matching = status
+        .generations
         .iter()
-        .filter(|generation| generation["state"] == state);
+        .filter(|generation| generation.state == state);
     matching
-        .filter_map(|generation| generation["generation"].as_u64())
+        .map(|generation| generation.generation)
         .max()
         .unwrap_or(0)
 }
@@ -158,21 +166,27 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::fields::decoded;
 
     #[test]
     fn returns_the_newest_generation() {
-        let status = json!({ "generations": [
-            { "generation": 4, "state": "draining" },
-            { "generation": 6, "state": "serving" },
-            { "generation": 5, "state": "serving" },
-            { "generation": 7, "state": "starting" },
-        ]});
-        assert_eq!((serving(&status), newest(&status, "starting")), (6, 7));
-        assert_eq!(serving(&json!({})), 0);
+        let status = decoded(json!({ "generations": [
+            { "generation": 4, "pid": 1, "state": "draining" },
+            { "generation": 6, "pid": 1, "state": "serving" },
+            { "generation": 5, "pid": 1, "state": "serving" },
+            { "generation": 7, "pid": 1, "state": "starting" },
+        ]}));
+        assert_eq!(
+            (serving(&status), newest(&status, GenerationState::Starting)),
+            (6, 7)
+        );
+        assert_eq!(serving(&StatusResponse::default()), 0);
     }
 
-    fn supervisor_of(supervisor: u64, generation: u64) -> Result<Pid, RestartError> {
-        local_supervisor(&json!({ "supervisor": supervisor, "pid": generation }))
+    fn supervisor_of(supervisor: u32, generation: u32) -> Result<Pid, RestartError> {
+        local_supervisor(&decoded(
+            json!({ "supervisor": supervisor, "pid": generation }),
+        ))
     }
 
     #[test]
@@ -182,7 +196,7 @@ mod tests {
             Err(RestartError::NoSupervisor)
         ));
         assert!(matches!(
-            supervisor_of(u64::MAX, 1),
+            supervisor_of(u32::MAX, 1),
             Err(RestartError::NoSupervisor)
         ));
     }
@@ -193,7 +207,7 @@ mod tests {
             .arg("60")
             .spawn()
             .unwrap();
-        let (parent, other) = (std::process::id().into(), child.id().into());
+        let (parent, other) = (std::process::id(), child.id());
         let results = [(parent, other), (other, parent), (other, 0)]
             .map(|(supervisor, generation)| supervisor_of(supervisor, generation));
         child.kill().and_then(|()| child.wait()).unwrap();

@@ -3,11 +3,13 @@
 use std::process::ExitCode;
 
 use clap::Args;
+use portcullis_admin::api::StatusResponse;
+use portcullis_admin::api::policies::Summary;
+use portcullis_admin::api::ports::PortsResponse;
+use portcullis_admin::view::SourceStatus;
 use portcullis_telemetry::version;
-use serde_json::Value;
 
-use super::cluster::comparison::Aspect;
-use super::fields::{list, number, string};
+use super::fields::{or_empty, word};
 use super::output::{EscapedText, Tone, exit_code};
 use super::ports;
 use super::report::{AdminReport, TargetArgs, WatchArgs};
@@ -36,10 +38,9 @@ impl StatusArgs {
             return Ok(exit_code(reply.status.is_success()));
         }
 
-        let table = &|answer: &Value, layout| report(answer, &self.ports(layout), layout);
+        let table = &|answer: &StatusResponse, layout| report(answer, &self.ports(layout), layout);
         let report = AdminReport {
             path: "/api/v1/status",
-            aspect: Aspect::Status,
             table,
             fails: |_| false,
         };
@@ -53,18 +54,14 @@ impl StatusArgs {
         }
 
         let path = format!("/api/v1/ports?limit={}", ports::LIMIT);
-        let all = self.target.admin.get(&path).unwrap_or_default();
-        ports::table(
-            list(&all, "ports"),
-            number(&all, "rows").saturating_sub(ports::LIMIT as u64),
-            layout,
-        )
+        let all: PortsResponse = self.target.admin.get(&path).unwrap_or_default();
+        ports::table(&all.ports, all.rows.saturating_sub(ports::LIMIT), layout)
     }
 }
 
 /// Renders the summary, ports and workers, and further sections only if they have something to
 /// report.
-fn report(status: &Value, ports: &EscapedText, layout: TableLayout) -> EscapedText {
+fn report(status: &StatusResponse, ports: &EscapedText, layout: TableLayout) -> EscapedText {
     let mut facts = TextTable::new([
         Column::essential("ITEM"),
         Column::essential("VALUE").wrapped(),
@@ -83,22 +80,22 @@ fn report(status: &Value, ports: &EscapedText, layout: TableLayout) -> EscapedTe
     section(workers(status).render(layout));
     // A generation is a process that serves traffic, and several only run during a restart. A
     // single one is already covered by the first table.
-    if list(status, "generations").len() > 1 {
+    if status.generations.len() > 1 {
         section(generations(status).render(layout));
     }
 
     // These are changed settings that only take effect after a restart.
-    if !list(status, "pending_restart").is_empty() {
+    if !status.pending_restart.is_empty() {
         section(pending_restart(status).render(layout));
     }
-    if let Some(error) = status["last_restart_error"].as_str() {
+    if let Some(error) = &status.last_restart_error {
         section(error_lines("last restart failed", error).render(layout));
     }
-    if let Some(error) = status["settings"]["error"].as_str() {
+    if let Some(error) = &status.settings.error {
         section(error_lines("last change of the settings rejected", error).render(layout));
     }
 
-    if number(&status["diagnostics"], "error") > 0 {
+    if status.diagnostics.error > 0 {
         let advice = "To see the errors and how to fix them, run portcullis problems.";
         text.line("");
         text.push_colored(advice, Tone::Faint, layout.colors);
@@ -108,7 +105,7 @@ fn report(status: &Value, ports: &EscapedText, layout: TableLayout) -> EscapedTe
 }
 
 /// Returns a table with each worker's load.
-fn workers(status: &Value) -> TextTable<7> {
+fn workers(status: &StatusResponse) -> TextTable<7> {
     let mut workers = TextTable::new([
         Column::essential("WORKER"),
         Column::optional("PID"),
@@ -118,23 +115,25 @@ fn workers(status: &Value) -> TextTable<7> {
         Column::useful("HANDSHAKES"),
         Column::useful("FAILED"),
     ]);
-    for worker in list(status, "workers") {
-        let cell = |key| Cell::from(number(worker, key).to_string());
-        let handshakes = number(worker, "handshakes_full") + number(worker, "handshakes_resumed");
-        workers.add([
-            cell("worker"),
-            cell("pid"),
-            cell("connections"),
-            cell("requests"),
-            cell("requests_in_flight"),
-            handshakes.to_string().into(),
-            cell("handshakes_failed"),
-        ]);
+    for worker in &status.workers {
+        let handshakes = worker
+            .handshakes_full
+            .saturating_add(worker.handshakes_resumed);
+        let numbers = [
+            worker.worker as u64,
+            worker.pid.into(),
+            worker.connections,
+            worker.requests,
+            worker.requests_in_flight,
+            handshakes,
+            worker.handshakes_failed,
+        ];
+        workers.add(numbers.map(|number| number.to_string().into()));
     }
     workers
 }
 
-fn generations(status: &Value) -> TextTable<5> {
+fn generations(status: &StatusResponse) -> TextTable<5> {
     let mut generations = TextTable::new([
         Column::essential("GENERATION"),
         Column::optional("PID"),
@@ -142,30 +141,27 @@ fn generations(status: &Value) -> TextTable<5> {
         Column::useful("CONNECTIONS"),
         Column::essential("WAITING FOR").wrapped(),
     ]);
-    for generation in list(status, "generations") {
-        let connections = generation["connections"]
-            .as_u64()
-            .map_or(String::new(), |n| n.to_string());
+    for generation in &status.generations {
         generations.add([
-            number(generation, "generation").to_string().into(),
-            number(generation, "pid").to_string().into(),
-            string(generation, "state").into(),
-            connections.into(),
-            string(generation, "waiting_for").into(),
+            generation.generation.to_string().into(),
+            generation.pid.to_string().into(),
+            word(generation.state).into(),
+            or_empty(&generation.connections).into(),
+            or_empty(&generation.waiting_for).into(),
         ]);
     }
     generations
 }
 
-fn pending_restart(status: &Value) -> TextTable<2> {
+fn pending_restart(status: &StatusResponse) -> TextTable<2> {
     let mut pending = TextTable::new([
         Column::essential("PENDING RESTART"),
         Column::essential("REASON").wrapped(),
     ]);
-    for change in list(status, "pending_restart") {
+    for change in &status.pending_restart {
         pending.add([
-            Cell::new(string(change, "key"), Tone::Warning),
-            string(change, "reason").into(),
+            Cell::new(&change.key, Tone::Warning),
+            (&change.reason).into(),
         ]);
     }
     pending
@@ -181,77 +177,73 @@ fn error_lines(title: &'static str, error: &str) -> TextTable<1> {
 }
 
 /// Returns the rows of the summary table.
-fn summary_rows(status: &Value) -> Vec<(&'static str, Cell)> {
-    let ready = match status["ready"].as_bool() {
-        Some(true) => Cell::new("yes", Tone::Good),
-        _ => Cell::new(
-            format!("no: {}", string(status, "not_ready_because")),
+fn summary_rows(status: &StatusResponse) -> Vec<(&'static str, Cell)> {
+    let ready = if status.ready {
+        Cell::new("yes", Tone::Good)
+    } else {
+        Cell::new(
+            format!("no: {}", or_empty(&status.not_ready_because)),
             Tone::Bad,
-        ),
+        )
     };
-    let diagnostics = &status["diagnostics"];
-    let errors = number(diagnostics, "error");
-    let warnings = number(diagnostics, "warning");
+    let diagnostics = &status.diagnostics;
+    let errors = diagnostics.error;
+    let warnings = diagnostics.warning;
     let tone = if errors > 0 { Tone::Bad } else { Tone::Plain };
     let counts = format!(
         "{errors} error, {warnings} warning, {} info",
-        number(diagnostics, "info")
+        diagnostics.info
     );
-    let count = |key| Cell::from(number(status, key).to_string());
 
     // A generation is a process that serves traffic, and several run during a restart. The one that
     // responded has the status's process ID.
-    let own = list(status, "generations")
+    let own = status
+        .generations
         .iter()
-        .find(|generation| generation["pid"] == status["pid"]);
+        .find(|generation| generation.pid == status.pid);
 
     let mut facts = vec![
         ("ready", ready),
         (
             "version",
-            version::describe(string(status, "version"), status["commit"].as_str()).into(),
+            version::describe(&status.version, status.commit.as_deref()).into(),
         ),
         (
             "generation",
-            own.map_or(0, |own| number(own, "generation"))
-                .to_string()
-                .into(),
+            own.map_or(0, |own| own.generation).to_string().into(),
         ),
-        // The API's `generation` field is the snapshot's revision.
-        ("snapshot", count("generation")),
-        ("uptime", uptime(number(status, "uptime_seconds")).into()),
-        ("hosts", count("hosts")),
-        ("routes", count("routes")),
-        ("certificates", count("certificates")),
+        ("snapshot", status.revision.to_string().into()),
+        ("uptime", uptime(status.uptime_seconds).into()),
+        ("hosts", status.hosts.to_string().into()),
+        ("routes", status.routes.to_string().into()),
+        ("certificates", status.certificates.to_string().into()),
         ("backends", backends(status)),
-        ("requests", count("requests")),
+        ("requests", status.requests.to_string().into()),
         ("diagnostics", Cell::new(counts, tone)),
     ];
 
-    facts.extend(policies(&status["policies"]));
-    let crash = &status["last_crash"];
-    if let Some(reason) = crash["reason"].as_str() {
+    facts.extend(policies(&status.policies));
+    if let Some(crash) = &status.last_crash {
         facts.push((
             "last crash",
-            format!("{}: {reason}", string(crash, "at")).into(),
+            format!("{}: {}", crash.at, crash.reason).into(),
         ));
     }
 
     // The field is missing if the gateway takes no part in a leader election.
-    if let Some(leader) = status["leader"].as_bool() {
+    if let Some(leader) = status.leader {
         facts.push(("leader", if leader { "yes" } else { "no" }.into()));
     }
-    for source in list(status, "sources") {
+    for source in &status.sources {
         facts.push(("source", describe_source(source)));
     }
     facts
 }
 
-fn backends(status: &Value) -> Cell {
-    let count = |key| number(status, key);
-    let clusters = count("clusters");
-    let endpoints = count("endpoints");
-    match count("endpoints_unhealthy") {
+fn backends(status: &StatusResponse) -> Cell {
+    let clusters = status.clusters;
+    let endpoints = status.endpoints;
+    match status.endpoints_unhealthy {
         0 => format!("{clusters} ({endpoints} endpoints)").into(),
         unhealthy => Cell::new(
             format!("{clusters} ({endpoints} endpoints, {unhealthy} unhealthy)"),
@@ -261,34 +253,28 @@ fn backends(status: &Value) -> Cell {
 }
 
 /// Returns the rows about authorization policies, or none if the gateway has no policies.
-fn policies(policies: &Value) -> Vec<(&'static str, Cell)> {
-    let count = |key| number(policies, key);
-
+fn policies(policies: &Summary) -> Vec<(&'static str, Cell)> {
     // A dangling reference names a policy that does not exist. It and a rejected policy must be
     // shown even if no policy is in effect.
-    let dangling = count("dangling");
-    let rejected = count("rejected");
-    if count("policies") + dangling + rejected == 0 {
+    let dangling = policies.dangling;
+    let rejected = policies.rejected;
+    if policies.policies + dangling + rejected == 0 {
         return Vec::new();
     }
 
-    let mut applied = format!("{} for {} workloads", count("policies"), count("workloads"));
-    if count("dry_run") > 0 {
-        applied += &format!(", {} in dry run", count("dry_run"));
+    let mut applied = format!("{} for {} workloads", policies.policies, policies.workloads);
+    if policies.dry_run > 0 {
+        applied += &format!(", {} in dry run", policies.dry_run);
     }
     let mut facts = vec![
         ("policies", applied.into()),
-        ("denied", count("denied").to_string().into()),
+        ("denied", policies.denied.to_string().into()),
     ];
 
     if dangling > 0 {
-        let keys: Vec<_> = list(policies, "dangling_keys")
-            .iter()
-            .filter_map(Value::as_str)
-            .collect();
         let words = format!(
             "{dangling} references to missing policies, which deny all connections: {}",
-            keys.join(", ")
+            policies.dangling_keys.join(", ")
         );
         facts.push(("dangling", Cell::new(words, Tone::Bad)));
     }
@@ -299,23 +285,23 @@ fn policies(policies: &Value) -> Vec<(&'static str, Cell)> {
     facts
 }
 
-fn describe_source(source: &Value) -> Cell {
-    let name = string(source, "name");
-    match (source["synced"].as_bool(), source["last_error"].as_str()) {
-        (_, Some(error)) => match source["stale_since"].as_str() {
+fn describe_source(source: &SourceStatus) -> Cell {
+    let name = &source.name;
+    match (source.synced, &source.last_error) {
+        (_, Some(error)) => match source.stale_since {
             Some(since) => Cell::new(
                 format!("{name}: from the on-disk cache of {since}: {error}"),
                 Tone::Bad,
             ),
             None => Cell::new(format!("{name}: {error}"), Tone::Bad),
         },
-        (Some(true), None) if source["absent"] == true => format!("{name}: not installed").into(),
-        (Some(true), None) => format!("{name}: listed").into(),
+        (true, None) if source.absent => format!("{name}: not installed").into(),
+        (true, None) => format!("{name}: listed").into(),
         _ => Cell::new(format!("{name}: not listed yet"), Tone::Warning),
     }
 }
 
-fn uptime(seconds: u64) -> String {
+fn uptime(seconds: i64) -> String {
     let days = seconds / 86_400;
     let hours = seconds / 3600 % 24;
     let minutes = seconds / 60 % 60;
@@ -332,7 +318,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::output::Colors;
+    use crate::fields::decoded;
 
     #[test]
     fn report_contains_all_sections() {
@@ -343,7 +329,7 @@ mod tests {
             "policies": { "workloads": 9, "policies": 4, "dry_run": 1, "dangling": 2, "dangling_keys": ["shop/a", "shop/b"],
                 "rejected": 3, "denied": 5 },
             "pending_restart": [{ "key": "http-port", "reason": "listeners are opened before workers start" }],
-            "pid": 42, "generations": [{ "generation": 3, "pid": 42 }], "last_restart_error": null,
+            "pid": 42, "generations": [{ "generation": 3, "pid": 42, "state": "serving" }], "last_restart_error": null,
             "last_crash": { "reason": "generation 2: killed", "at": "2026-01-02T03:04:05Z" },
             "settings": { "error": "settings.yaml:2: \u{1b}[2J\nsettings.yaml:3: foo: unknown setting" },
             "sources": [
@@ -354,7 +340,7 @@ mod tests {
             "workers": [{ "worker": 0, "pid": 42, "connections": 1, "requests": 8, "requests_in_flight": 1,
                 "handshakes_full": 2, "handshakes_resumed": 3, "handshakes_failed": 4 }],
         });
-        insta::assert_snapshot!(report(&status, &EscapedText::default(), TableLayout::PIPED), @r"
+        insta::assert_snapshot!(report(&decoded(status), &EscapedText::default(), TableLayout::PIPED), @r"
         ITEM          VALUE
         ready         no: draining
         version       0.1.0
@@ -391,18 +377,8 @@ mod tests {
     }
 
     #[test]
-    fn unknown_responses_never_panic() {
-        for status in [
-            json!({}),
-            json!([]),
-            json!(null),
-            json!({ "workers": [1], "sources": 2 }),
-        ] {
-            let colored = TableLayout {
-                colors: Colors::On,
-                ..TableLayout::PIPED
-            };
-            assert!(report(&status, &EscapedText::default(), colored).contains("ready"));
-        }
+    fn missing_and_unknown_fields_are_tolerated() {
+        let status = decoded(json!({ "workers": [{}], "from_a_later_version": 2 }));
+        assert!(report(&status, &EscapedText::default(), TableLayout::PIPED).contains("ready"));
     }
 }

@@ -1,10 +1,10 @@
 //! The API server's clock, taken from the `Date` header of its responses.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Instant, UNIX_EPOCH};
 
 use http::HeaderMap;
 use http::header::DATE;
+use parking_lot::Mutex;
 use portcullis_base::clock::Timestamp;
 
 /// The date of the last response, and when it arrived.
@@ -15,13 +15,13 @@ impl ServerClock {
     /// Returns the API server's time. It keeps running without new responses, because a wrong local
     /// clock also breaks new TLS connections.
     pub fn now(&self) -> Option<Timestamp> {
-        let (date, arrived) = (*self.0.lock().unwrap_or_else(PoisonError::into_inner))?;
+        let (date, arrived) = (*self.0.lock())?;
         Some(date + arrived.elapsed())
     }
 
     pub fn follow(&self, response: &HeaderMap) {
         if let Some(date) = parse_date(response) {
-            *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((date, Instant::now()));
+            *self.0.lock() = Some((date, Instant::now()));
         }
     }
 }

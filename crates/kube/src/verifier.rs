@@ -4,9 +4,10 @@
 //! roots needs no path. And a root's validity period and constraints apply, which webpki ignores.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock};
 
 use kube::Config;
+use parking_lot::Mutex;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_name;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
@@ -83,7 +84,7 @@ impl ServerTrust {
 
 fn reload(path: &Path, last_good: &Mutex<RootCertificates>) -> RootCertificates {
     let found = certificates(&std::fs::read(path).unwrap_or_default());
-    let mut roots = last_good.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut roots = last_good.lock();
     if !found.is_empty() {
         *roots = found.into_iter().map(Into::into).collect();
     }

@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::net::{TcpStream, UnixStream};
 
 use crate::buffers::size_queue;
@@ -30,7 +30,7 @@ pub async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
     if address.port() == ADMIN_PORT.load(Ordering::Relaxed) {
         let source = canonical(stream.local_addr()?);
         if source.ip().is_loopback() || source.ip() == address.ip().to_canonical() {
-            sources().insert(source);
+            SOURCES.lock().insert(source);
         }
     }
     Ok(stream)
@@ -69,18 +69,14 @@ impl AdminClient {
 
     /// Whether this process opened the connection. Reliable once the client has sent data.
     pub fn is_gateway(&self) -> bool {
-        sources().contains(&self.0)
+        SOURCES.lock().contains(&self.0)
     }
 }
 
 impl Drop for AdminClient {
     fn drop(&mut self) {
-        sources().remove(&self.0);
+        SOURCES.lock().remove(&self.0);
     }
-}
-
-fn sources() -> MutexGuard<'static, BTreeSet<SocketAddr>> {
-    SOURCES.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Converts an IPv4-mapped IPv6 address to IPv4.

@@ -569,7 +569,7 @@ fn nearest_known(name: &str) -> Option<&'static str> {
     let plain = name.to_ascii_lowercase().replace('_', "-");
     let (distance, known) = KNOWN
         .keys()
-        .map(|known| (strsim::levenshtein(&plain, known), *known))
+        .map(|known| (strsim::osa_distance(&plain, known), *known))
         .min()?;
     (distance <= known.len().div_ceil(4)).then_some(known)
 }

@@ -1,9 +1,9 @@
 //! Failed TLS handshakes by cause and host.
 
 use std::fmt;
-use std::sync::{Mutex, PoisonError};
 
 use ahash::HashMap;
+use parking_lot::Mutex;
 use portcullis_base::counter::Counter;
 use portcullis_base::handshake_cause::HandshakeCause;
 use portcullis_base::names::HostPattern;
@@ -64,7 +64,7 @@ impl HandshakeFailures {
             total.add_one();
         }
         let key = (FailedHost::of(host), cause);
-        let mut unread = self.unread.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unread = self.unread.lock();
         *bounded_entry(&mut unread, key) += 1;
     }
 
@@ -76,7 +76,7 @@ impl HandshakeFailures {
     }
 
     pub fn take_unread(&self) -> HashMap<FailureKey, u64> {
-        std::mem::take(&mut self.unread.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.unread.lock())
     }
 }
 

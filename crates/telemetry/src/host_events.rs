@@ -2,11 +2,11 @@
 //! hands them over at its next tick, so that requests take no lock.
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Mutex, PoisonError};
 
 use ahash::HashMap;
 use http::StatusCode;
 use ipnet::IpNet;
+use parking_lot::Mutex;
 use portcullis_base::digests::ChainDigest;
 use portcullis_base::handshake_cause::HandshakeCause;
 use portcullis_base::names::HostPattern;
@@ -173,7 +173,7 @@ impl SharedHostEvents {
             return;
         }
 
-        let mut shared = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shared = self.0.lock();
         for ((host, error), count) in local.errors.drain() {
             shared.add_errors(host, error, count);
         }
@@ -183,7 +183,7 @@ impl SharedHostEvents {
     }
 
     pub fn take(&self) -> HostEvents {
-        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.0.lock())
     }
 }
 

@@ -11,9 +11,9 @@ mod journal;
 use std::collections::HashMap;
 use std::io::{self, Write};
 use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use portcullis_base::text::printable_json;
 use portcullis_settings::Settings;
 use portcullis_settings::choices::{LogFormat, LogLevel};
@@ -303,7 +303,7 @@ impl RepeatLimiter {
         namespace: impl FnOnce() -> Option<String>,
         now: Instant,
     ) -> (bool, u64) {
-        let mut windows = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut windows = self.0.lock();
         let window = windows.entry(statement).or_insert_with(|| Window::new(now));
 
         // The first line of a new window reports how many lines the previous window suppressed.
@@ -386,7 +386,7 @@ mod tests {
 
     impl Write for Sink {
         fn write(&mut self, data: &[u8]) -> io::Result<usize> {
-            self.0.lock().unwrap().extend_from_slice(data);
+            self.0.lock().extend_from_slice(data);
             Ok(data.len())
         }
 
@@ -409,7 +409,7 @@ mod tests {
         let (subscriber, logging) = Logging::new(settings, sink.clone(), destination).unwrap();
         tracing::subscriber::with_default(subscriber, || log(&logging));
         drop(logging);
-        String::from_utf8(sink.0.lock().unwrap().clone()).unwrap()
+        String::from_utf8(sink.0.lock().clone()).unwrap()
     }
 
     #[test]

@@ -3,9 +3,8 @@
 //! Clients control none of the keys in these tables. Hosts come from the configuration, and names
 //! from the algorithms that the gateway supports.
 
-use std::sync::{Mutex, PoisonError};
-
 use ahash::HashMap;
+use parking_lot::Mutex;
 use portcullis_base::clock::Timestamp;
 use portcullis_base::names::HostPattern;
 
@@ -131,7 +130,7 @@ pub struct WorkerNegotiations(Mutex<CountsByHost>);
 impl WorkerNegotiations {
     /// Counts a completed handshake. `host` is the configured host that the server name matches.
     pub fn count(&self, host: Option<&HostPattern>, negotiated: &Negotiated, now: Timestamp) {
-        let mut unread = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unread = self.0.lock();
         let Some(host) = host else {
             unread.unknown.count(negotiated, now);
             return;
@@ -147,7 +146,7 @@ impl WorkerNegotiations {
     }
 
     pub fn take_unread(&self) -> CountsByHost {
-        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.0.lock())
     }
 }
 

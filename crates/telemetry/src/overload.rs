@@ -1,8 +1,9 @@
 //! Load shedding counters, and the last memory measurement.
 
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use portcullis_base::clock::Timestamp;
 use portcullis_base::counter::Counter;
 
@@ -92,14 +93,11 @@ impl OverloadStats {
     }
 
     pub fn set_backend(&self, backend: String) {
-        *self.backend.lock().unwrap_or_else(PoisonError::into_inner) = Some(backend);
+        *self.backend.lock() = Some(backend);
     }
 
     pub fn backend(&self) -> Option<String> {
-        self.backend
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.backend.lock().clone()
     }
 }
 

@@ -2,8 +2,9 @@
 //! counts here at each tick, so that requests take no lock.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use portcullis_base::names::object::ObjectName;
 
 /// Decision of a policy in dry-run mode.
@@ -37,7 +38,7 @@ impl PolicyStats {
     /// Removes the series of all policies that are not in `policies`. Does nothing if the last call
     /// passed the same `Arc`.
     pub fn set_policies(&self, policies: &Arc<BTreeSet<ObjectName>>) {
-        let mut counts = self.counts();
+        let mut counts = self.0.lock();
         let before = counts.policies.as_ref();
         if before.is_some_and(|before| Arc::ptr_eq(before, policies)) {
             return;
@@ -54,7 +55,7 @@ impl PolicyStats {
 
     /// Adds decisions: policy (`None` if no policy applied), reason and count.
     pub fn add(&self, decided: impl Iterator<Item = (Option<ObjectName>, &'static str, u64)>) {
-        let mut counts = self.counts();
+        let mut counts = self.0.lock();
         for (policy, reason, count) in decided {
             let key = (policy, reason);
             if counts.decided.len() < MAX_SERIES || counts.decided.contains_key(&key) {
@@ -67,7 +68,8 @@ impl PolicyStats {
 
     /// Returns the policy, reason and count of each series, sorted.
     pub fn read(&self) -> Vec<(Option<ObjectName>, &'static str, u64)> {
-        self.counts()
+        self.0
+            .lock()
             .decided
             .iter()
             .map(|((policy, reason), count)| (policy.clone(), *reason, *count))
@@ -76,7 +78,7 @@ impl PolicyStats {
 
     /// Returns all decisions so far by reason, including those of deleted policies.
     pub fn totals(&self) -> BTreeMap<&'static str, u64> {
-        let counts = self.counts();
+        let counts = self.0.lock();
         let mut totals = counts.deleted_totals.clone();
         for ((_, reason), count) in &counts.decided {
             *totals.entry(*reason).or_default() += count;
@@ -87,7 +89,7 @@ impl PolicyStats {
     /// Adds dry-run results. Policies beyond the limit are ignored, because a dry-run count without
     /// the policy name is useless.
     pub fn add_dry_run(&self, dry_run_results: impl Iterator<Item = (DryRunResult, u64)>) {
-        let mut counts = self.counts();
+        let mut counts = self.0.lock();
         for (result, count) in dry_run_results {
             if counts.is_deleted(&result.policy) {
                 continue;
@@ -100,11 +102,7 @@ impl PolicyStats {
     }
 
     pub fn read_dry_run(&self) -> BTreeMap<DryRunResult, u64> {
-        self.counts().dry_run_results.clone()
-    }
-
-    fn counts(&self) -> MutexGuard<'_, PolicyCounts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().dry_run_results.clone()
     }
 }
 

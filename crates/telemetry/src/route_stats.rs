@@ -6,10 +6,11 @@ mod stall;
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use http::{Method, StatusCode};
+use parking_lot::Mutex;
 use portcullis_base::grpc::GrpcStatus;
 
 use self::nginx::{Buckets, Measured, NginxSeries};
@@ -260,7 +261,7 @@ impl RouteStats {
             .sum();
 
         let shards = self.0.get_or_init(Box::default);
-        let mut stall = shards.stall.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut stall = shards.stall.lock();
         stall
             .get_or_insert(BackendStall::new(now))
             .add_disconnect(responses, now)

@@ -1,8 +1,9 @@
 //! Per-worker counters, except the route counters. Each worker has its own, so that workers do not
 //! share cache lines; a scrape adds them up.
 
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use portcullis_base::names::object::ObjectName;
 
 pub use super::gauge::Gauge;
@@ -78,17 +79,11 @@ pub struct WorkerStats {
 
 impl WorkerStats {
     pub fn set_service_requests(&self, requests: Vec<(ObjectName, u64)>) {
-        *self
-            .service_requests
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = requests;
+        *self.service_requests.lock() = requests;
     }
 
     pub fn service_requests(&self) -> Vec<(ObjectName, u64)> {
-        self.service_requests
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.service_requests.lock().clone()
     }
 
     /// Only the worker itself counts requests, so that needs no atomic read-modify-write.

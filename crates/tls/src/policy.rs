@@ -5,8 +5,9 @@
 mod options;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use portcullis_base::cipher_suites::SuiteSet;
 use portcullis_base::digests::BundleId;
 use portcullis_certs::ServerConfigs;
@@ -205,7 +206,7 @@ impl TlsPolicy {
         key: PolicyVariant,
         build: impl FnOnce() -> Result<Self, TlsPolicyError>,
     ) -> Result<Arc<Self>, TlsPolicyError> {
-        let mut variants = self.variants.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut variants = self.variants.lock();
         if let Some(known) = variants.get(&key).and_then(Weak::upgrade) {
             return Ok(known);
         }

@@ -1,8 +1,9 @@
 //! The acknowledgement state of each connected node.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::table::Name;
@@ -61,7 +62,7 @@ impl NodeRegistry {
     }
 
     fn lock(&self) -> MutexGuard<'_, RegisteredStreams> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

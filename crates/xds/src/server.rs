@@ -1,10 +1,11 @@
 //! The gRPC method. The caller authenticates each node before it passes a call on.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::body::Body;
@@ -70,7 +71,7 @@ impl XdsServer {
     /// Records why the caller has refused a client. Any client can cause a refusal, so the reason
     /// is truncated, and is replaced at most twice per `REFUSAL_LIFETIME`.
     pub fn record_refusal(&self, status: &Status) {
-        let mut refusal = self.refusal.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut refusal = self.refusal.lock();
         if refusal
             .as_ref()
             .is_none_or(|(_, time)| time.elapsed() >= REFUSAL_LIFETIME / 2)
@@ -82,7 +83,7 @@ impl XdsServer {
 
     /// Returns the reason for a recent refusal.
     pub fn refusal(&self) -> Option<String> {
-        let refusal = self.refusal.lock().unwrap_or_else(PoisonError::into_inner);
+        let refusal = self.refusal.lock();
         let (reason, time) = refusal.as_ref()?;
         (time.elapsed() < REFUSAL_LIFETIME).then(|| reason.clone())
     }

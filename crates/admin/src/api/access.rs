@@ -17,7 +17,7 @@ use portcullis_snapshot::routing::hosts::{RouteAction, RoutePolicy};
 use portcullis_snapshot::routing::subrequests::server::SubrequestHost;
 use portcullis_snapshot::tls::client_auth::ClientAuth;
 use portcullis_tokens::token::Audiences;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::monitor::hosts::{ServedHost, ServedRoute};
 
@@ -48,9 +48,9 @@ enum DescribedRule<'a> {
 }
 
 /// One access rule as a sentence.
-#[derive(Serialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct RuleJson {
-    kind: &'static str,
+    kind: String,
     text: String,
     required: bool,
 }
@@ -187,7 +187,7 @@ impl<'a> RouteAccess<'a> {
         let mut rules: Vec<_> = self.required.iter().map(|rule| rule.to_json()).collect();
         if !settings.block_cidrs.is_empty() {
             rules.push(RuleJson {
-                kind: "blocklist",
+                kind: "blocklist".into(),
                 text: "The address must not be in the block-cidrs setting.".into(),
                 required: true,
             });
@@ -216,7 +216,7 @@ impl<'a> DescribedRule<'a> {
             text.replace_range(end.., "…");
         }
         RuleJson {
-            kind: self.kind(),
+            kind: self.kind().into(),
             text,
             required: true,
         }

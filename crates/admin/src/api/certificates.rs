@@ -15,7 +15,7 @@ use portcullis_certs::ocsp::{OcspReport, OcspState};
 use portcullis_certs::revocation::RevocationVerdict;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::gateways::Listener;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::monitor::affected::listener_hosts;
 use crate::monitor::checks::certificates::TlsState;
@@ -194,7 +194,8 @@ pub(super) fn fingerprint_of(pair: &KeyPair) -> String {
 }
 
 /// A certificate's OCSP stapling state.
-#[derive(Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct OcspJson {
     pub state: OcspState,
     /// `thisUpdate` of the OCSP response.
@@ -235,29 +236,32 @@ impl OcspJson {
 }
 
 /// The combined revocation verdict, and the CRL and ARI results. An unused source is null.
-#[derive(Serialize)]
-struct RevocationJson {
-    verdict: RevocationVerdict,
-    crl: Option<CrlJson>,
-    ari: Option<AriJson>,
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RevocationJson {
+    pub verdict: RevocationVerdict,
+    pub crl: Option<CrlJson>,
+    pub ari: Option<AriJson>,
 }
 
-#[derive(Serialize)]
-struct CrlJson {
-    verdict: RevocationVerdict,
-    this_update: Option<Rfc3339Time>,
-    revoked_at: Option<Rfc3339Time>,
-    reason: Option<&'static str>,
-    last_error: Option<Arc<str>>,
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CrlJson {
+    pub verdict: RevocationVerdict,
+    pub this_update: Option<Rfc3339Time>,
+    pub revoked_at: Option<Rfc3339Time>,
+    pub reason: Option<String>,
+    pub last_error: Option<Arc<str>>,
 }
 
-#[derive(Serialize)]
-struct AriJson {
-    verdict: RevocationVerdict,
-    window_start: Option<Rfc3339Time>,
-    window_end: Option<Rfc3339Time>,
-    explanation_url: Option<Arc<str>>,
-    last_error: Option<Arc<str>>,
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AriJson {
+    pub verdict: RevocationVerdict,
+    pub window_start: Option<Rfc3339Time>,
+    pub window_end: Option<Rfc3339Time>,
+    pub explanation_url: Option<Arc<str>>,
+    pub last_error: Option<Arc<str>>,
 }
 
 impl RevocationJson {
@@ -271,7 +275,7 @@ impl RevocationJson {
                 verdict: check.verdict(),
                 this_update: check.answer.map(|answer| Rfc3339Time(answer.this_update)),
                 revoked_at: revocation.map(|revocation| Rfc3339Time(revocation.at)),
-                reason: revocation.map(|revocation| revocation.reason_name()),
+                reason: revocation.map(|revocation| revocation.reason_name().into()),
                 last_error: check.error.clone(),
             }
         });
@@ -304,41 +308,42 @@ impl RevocationJson {
 }
 
 /// A [`CertificateInUse`] certificate as the API presents it.
-#[derive(Serialize)]
-pub struct CertificateJson<'a> {
-    names: &'a [HostPattern],
-    addresses: &'a [IpAddr],
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CertificateJson {
+    pub names: Vec<String>,
+    pub addresses: Vec<IpAddr>,
     /// Namespace and name; null for the generated certificate.
-    secret: Option<String>,
+    pub secret: Option<String>,
     /// The certificate file that `secret` stands for.
     #[serde(skip_serializing_if = "Option::is_none")]
-    file: Option<String>,
-    serial: &'a str,
-    algorithm: &'static str,
+    pub file: Option<String>,
+    pub serial: String,
+    pub algorithm: String,
     /// The size of an RSA key. The other algorithms have theirs in the name.
     #[serde(skip_serializing_if = "Option::is_none")]
-    key_bits: Option<usize>,
-    not_before: Rfc3339Time,
-    not_after: Rfc3339Time,
+    pub key_bits: Option<usize>,
+    pub not_before: Rfc3339Time,
+    pub not_after: Rfc3339Time,
     /// The earliest expiry in the chain.
-    expires: Rfc3339Time,
-    issuer: String,
-    held: Option<&'static str>,
+    pub expires: Rfc3339Time,
+    pub issuer: String,
+    pub held: Option<String>,
     /// Null if the Secret provides the certificate as it is served.
-    fallback: Option<FallbackStatus>,
+    pub fallback: Option<FallbackStatus>,
     /// SHA-256 of the leaf certificate, in hex.
-    fingerprint: String,
-    hosts: &'a [HostPattern],
+    pub fingerprint: String,
+    pub hosts: Vec<String>,
     /// The backends of all `hosts` terminate TLS, so no client gets the certificate.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    passed_through: bool,
-    default: bool,
-    ocsp: OcspJson,
-    revocation: RevocationJson,
+    pub passed_through: bool,
+    pub default: bool,
+    pub ocsp: OcspJson,
+    pub revocation: RevocationJson,
 }
 
-impl<'a> CertificateJson<'a> {
-    pub fn new(served: &'a CertificateInUse, snapshot: &Snapshot, view: &View) -> Self {
+impl CertificateJson {
+    pub fn new(served: &CertificateInUse, snapshot: &Snapshot, view: &View) -> Self {
         let CertificateInUse {
             certificate,
             hosts,
@@ -359,16 +364,16 @@ impl<'a> CertificateJson<'a> {
             // default certificate is still presented for other names, and an empty host list says
             // nothing about passthrough.
             passed_through: !default && !hosts.is_empty() && hosts.iter().all(is_passed),
-            names: &pair.names,
-            addresses: &pair.addresses,
+            names: pair.names.iter().map(ToString::to_string).collect(),
+            addresses: pair.addresses.to_vec(),
             secret: certificate.secret.as_ref().map(ObjectName::to_string),
             // A certificate has a path only if it was read from a file.
             file: certificate
                 .secret
                 .as_ref()
                 .and_then(|secret| view.certificate_files.path_of(secret)),
-            serial: &pair.serial,
-            algorithm: pair.algorithm.name(),
+            serial: pair.serial.to_string(),
+            algorithm: pair.algorithm.name().into(),
             key_bits: pair.rsa_bits(),
             not_before: Rfc3339Time(pair.not_before),
             not_after: Rfc3339Time(pair.not_after),
@@ -376,10 +381,10 @@ impl<'a> CertificateJson<'a> {
             issuer: ValiditySummary::of_certificate(pair.leaf())
                 .map(|leaf| leaf.issuer)
                 .unwrap_or_default(),
-            held: *held,
+            held: held.map(Into::into),
             fallback: view.fallback_of(certificate),
             fingerprint: fingerprint_of(pair),
-            hosts,
+            hosts: hosts.iter().map(ToString::to_string).collect(),
             default: *default,
             ocsp: OcspJson::of(certificate, snapshot),
             revocation: RevocationJson::of(pair, snapshot),

@@ -1,7 +1,7 @@
 //! `/api/v1/changes`: what changed, and which object caused it.
 
 use portcullis_base::clock::Timestamp;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::query::{ApiRejection, Query, SearchTerm};
 use crate::monitor::changes::{ChangeKind, RecentChange};
@@ -10,42 +10,45 @@ use crate::rfc3339::Rfc3339Time;
 use crate::{AdminState, to_json};
 
 /// A [`RecentChange`] as the API presents it.
-#[derive(Serialize)]
-pub struct ChangeJson<'a> {
-    at: Rfc3339Time,
-    kind: ChangeKind,
-    text: &'a str,
-    object: &'a str,
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ChangeJson {
+    pub at: Rfc3339Time,
+    pub kind: ChangeKind,
+    pub text: String,
+    pub object: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    file: Option<&'a str>,
-    detail: &'a str,
-    hosts: &'a [String],
-    more_hosts: usize,
-    effect: Option<ServingState>,
+    pub file: Option<String>,
+    pub detail: String,
+    pub hosts: Vec<String>,
+    pub more_hosts: usize,
+    pub effect: Option<ServingState>,
 }
 
-impl<'a> ChangeJson<'a> {
-    pub fn new(change: &'a RecentChange) -> Self {
+impl ChangeJson {
+    pub fn new(change: &RecentChange) -> Self {
         Self {
             at: Rfc3339Time(change.at),
             kind: change.kind,
-            text: &change.text,
-            object: &change.object,
-            file: change.file.as_deref(),
-            detail: &change.detail,
-            hosts: &change.hosts,
+            text: change.text.clone(),
+            object: change.object.clone(),
+            file: change.file.clone(),
+            detail: change.detail.clone(),
+            hosts: change.hosts.to_vec(),
             more_hosts: change.more_hosts,
             effect: change.effect,
         }
     }
 }
 
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ChangesResponse {
+    pub changes: Vec<ChangeJson>,
+}
+
 /// Returns the recent changes that match the `kind` and `q` parameters, newest first.
 pub fn changes(state: &AdminState, query: &Query, now: Timestamp) -> Result<String, ApiRejection> {
-    #[derive(Serialize)]
-    struct ChangesResponse<'a> {
-        changes: Vec<ChangeJson<'a>>,
-    }
     let kind = query.get("kind").map(parse_kind).transpose()?;
     let search = query.search();
 

@@ -12,7 +12,7 @@ use crate::rfc3339::Rfc3339Time;
 
 /// The traffic of the last 15 minutes, with marks for the changes in that time.
 #[derive(Serialize)]
-pub struct Charts<'a> {
+pub struct Charts {
     step: u32,
     end: Rfc3339Time,
     /// Responses by status class, and then handshakes, all per second.
@@ -27,13 +27,13 @@ pub struct Charts<'a> {
     p99: Vec<f64>,
     /// Open connections, which are only counted for the whole gateway.
     connections: Option<Vec<u64>>,
-    marks: Vec<ChangeJson<'a>>,
+    marks: Vec<ChangeJson>,
 }
 
-impl<'a> Charts<'a> {
+impl Charts {
     /// Builds the charts for `host`, or for the whole gateway if it is `None`. `changes` must be
     /// newest first.
-    pub fn new(
+    pub fn new<'a>(
         history: &TrafficHistory,
         host: Option<&HostPattern>,
         changes: impl Iterator<Item = &'a RecentChange>,
@@ -74,10 +74,7 @@ impl<'a> Charts<'a> {
 }
 
 /// Selects one change for each chart step: the one with the worst effect, or else the newest.
-fn marks<'a>(
-    changes: impl Iterator<Item = &'a RecentChange>,
-    end: Timestamp,
-) -> Vec<ChangeJson<'a>> {
+fn marks<'a>(changes: impl Iterator<Item = &'a RecentChange>, end: Timestamp) -> Vec<ChangeJson> {
     let step = |change: &RecentChange| (end - change.at) / i64::from(STEP);
     let mut marks: Vec<_> = changes
         .filter(|change| step(change) < SAMPLES as i64)

@@ -5,16 +5,17 @@ use std::sync::Arc;
 
 use ahash::HashMap;
 use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::routes::not_ready;
 use crate::monitor::configuration::Configuration;
 use crate::monitor::hosts::ServedHost;
 
-#[derive(Clone, Copy, Default, Serialize)]
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct EndpointCounts {
-    ready: usize,
-    all: usize,
+    pub ready: usize,
+    pub all: usize,
 }
 
 impl EndpointCounts {

@@ -1,12 +1,11 @@
 //! `/api/v1/expiry`: certificates by the time left, with their chains.
 
 use portcullis_base::clock::Timestamp;
-use portcullis_base::diagnostics::ObjectRef;
 use portcullis_base::names::HostPattern;
 use portcullis_certs::lifetime::{ValiditySummary, expires_soon};
 use portcullis_certs::map::ServedCertificate;
 use portcullis_snapshot::Snapshot;
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 use super::certificates::{CertificateInUse, CertificateJson, fingerprint_of, served_to_hosts};
 use super::query::{ApiRejection, Query, SearchTerm};
@@ -22,9 +21,9 @@ const WEEKS: usize = 14;
 
 /// A certificate with its state and its chain.
 #[derive(Serialize)]
-pub struct CertificateDetails<'a> {
+pub struct CertificateDetails {
     #[serde(flatten)]
-    certificate: CertificateJson<'a>,
+    certificate: CertificateJson,
     state: TlsState,
     soon: bool,
     chain: Vec<ChainLink>,
@@ -37,9 +36,9 @@ struct ChainLink {
     not_after: Rfc3339Time,
 }
 
-impl<'a> CertificateDetails<'a> {
+impl CertificateDetails {
     pub fn new(
-        served: &'a CertificateInUse,
+        served: &CertificateInUse,
         snapshot: &Snapshot,
         view: &View,
         now: Timestamp,
@@ -76,43 +75,46 @@ impl ChainLink {
 }
 
 /// A CA certificate, a CRL or a client certificate.
-#[derive(Serialize)]
-pub struct OtherJson<'a> {
-    pub kind: &'static str,
-    #[serde(serialize_with = "display")]
-    pub object: &'a ObjectRef,
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OtherJson {
+    pub kind: String,
+    pub object: String,
     /// The CA file that stands for `object`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    file: Option<String>,
+    pub file: Option<String>,
     /// Null for a CRL.
-    pub subject: Option<&'a str>,
-    pub issuer: &'a str,
-    not_before: Rfc3339Time,
+    pub subject: Option<String>,
+    pub issuer: String,
+    pub not_before: Rfc3339Time,
     pub expires: Rfc3339Time,
     /// When warnings about the expiry start.
     pub warning_from: Rfc3339Time,
 }
 
-fn display<S: Serializer>(object: &ObjectRef, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_str(object)
-}
-
 /// Lists the CA certificates, CRLs and client certificates, earliest expiry first.
-pub fn others(snapshot: &Snapshot) -> Vec<OtherJson<'_>> {
+pub fn others(snapshot: &Snapshot) -> Vec<OtherJson> {
     let all = snapshot.expiries.iter().flat_map(|(source, items)| {
         items.iter().map(|item| OtherJson {
-            kind: source.role.name(item),
-            object: &source.object,
+            kind: source.role.name(item).into(),
+            object: source.object.to_string(),
             file: source.file.as_ref().map(|file| file.display().to_string()),
-            subject: item.subject.as_deref(),
-            issuer: &item.issuer,
+            subject: item.subject.clone(),
+            issuer: item.issuer.clone(),
             not_before: Rfc3339Time(item.not_before),
             expires: Rfc3339Time(item.not_after),
             warning_from: Rfc3339Time(item.warning_time()),
         })
     });
     let mut all: Vec<_> = all.collect();
-    all.sort_by_key(|other| (other.expires, other.object, other.kind, other.subject));
+    all.sort_by_cached_key(|other| {
+        (
+            other.expires,
+            other.object.clone(),
+            other.kind.clone(),
+            other.subject.clone(),
+        )
+    });
     all
 }
 
@@ -120,14 +122,14 @@ pub fn others(snapshot: &Snapshot) -> Vec<OtherJson<'_>> {
 /// that expire in each coming week.
 pub fn expiry(state: &AdminState, query: &Query, now: Timestamp) -> Result<String, ApiRejection> {
     #[derive(Serialize)]
-    struct ExpiryResponse<'a> {
+    struct ExpiryResponse {
         weeks: [usize; WEEKS],
         /// The part of `weeks` that counts as expiring soon.
         weeks_soon: [usize; WEEKS],
         rows: usize,
-        certificates: Vec<CertificateDetails<'a>>,
+        certificates: Vec<CertificateDetails>,
         /// Always the first page, regardless of the offset.
-        others: Vec<OtherJson<'a>>,
+        others: Vec<OtherJson>,
     }
 
     let snapshot = state.shared.load();
@@ -172,7 +174,7 @@ pub fn expiry(state: &AdminState, query: &Query, now: Timestamp) -> Result<Strin
         .map(|served| CertificateDetails::new(served, &snapshot, &view, now))
         .collect();
     let mut others = others(&snapshot);
-    others.retain(|other| search.finds(other.object));
+    others.retain(|other| search.finds(&other.object));
     others.truncate(query.limit()?);
     Ok(to_json(&ExpiryResponse {
         weeks,

@@ -3,15 +3,12 @@
 
 mod limits;
 pub mod question;
-mod steps;
-
-use std::net::IpAddr;
+pub mod steps;
 
 use portcullis_base::clock::Timestamp;
-use portcullis_base::names::HostPattern;
 use portcullis_proxy::dry_run::{self, DryRunConnection, DryRunOutcome};
 use portcullis_snapshot::routing::gateways::SiteKey;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use self::question::ExplainRequest;
 use self::steps::{ExplainStep, StepState, Steps};
@@ -22,19 +19,20 @@ use crate::{AdminState, to_json};
 
 const MAX_REDIRECTS: usize = 5;
 
-#[derive(Serialize)]
-struct ExplainResponse<'a> {
-    url: &'a str,
-    client: IpAddr,
-    method: &'a str,
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ExplainResponse {
+    pub url: String,
+    pub client: String,
+    pub method: String,
     /// The gateway's port, if the URL has another one that is assumed to lead there.
-    mapped_port: Option<u16>,
-    host: Option<&'a HostPattern>,
+    pub mapped_port: Option<u16>,
+    pub host: Option<String>,
     /// The state of the worst step.
-    state: StepState,
+    pub state: StepState,
     /// Null if an endpoint gets the request, or if no HTTP response is sent.
-    status: Option<u16>,
-    steps: Vec<ExplainStep>,
+    pub status: Option<u16>,
+    pub steps: Vec<ExplainStep>,
 }
 
 /// Routes the request in `query` without sending it, and describes each step.
@@ -56,11 +54,11 @@ pub fn explain(state: &AdminState, query: &Query, now: Timestamp) -> Result<Stri
     // States are ordered from worst to best, so the worst step decides.
     let worst = steps.list.iter().map(|step| step.state).min();
     Ok(to_json(&ExplainResponse {
-        url: &question.url,
-        client: question.client,
-        method: question.request.method().as_str(),
+        url: question.url.clone(),
+        client: question.client.to_string(),
+        method: question.request.method().to_string(),
         mapped_port: local_port.filter(|port| *port != question.port),
-        host: steps.host,
+        host: steps.host.map(ToString::to_string),
         state: worst.unwrap_or(StepState::Works),
         status: steps.status.map(u16::from),
         steps: steps.list,

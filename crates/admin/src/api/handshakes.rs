@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use portcullis_base::names::HostPattern;
 use portcullis_telemetry::negotiations::{NegotiationCounts, Usages};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::query::{ApiRejection, Query};
 use crate::rfc3339::Rfc3339Time;
@@ -14,24 +14,26 @@ use crate::{AdminState, to_json};
 /// Stands for the server names that match no host, as in metrics.
 const UNKNOWN: &str = "_unknown";
 
-#[derive(Serialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct CountsJson {
-    handshakes: u64,
-    resumed: u64,
-    http3: u64,
-    post_quantum: u64,
-    versions: UsagesJson,
-    cipher_suites: UsagesJson,
-    groups: UsagesJson,
-    key_types: UsagesJson,
+    pub handshakes: u64,
+    pub resumed: u64,
+    pub http3: u64,
+    pub post_quantum: u64,
+    pub versions: UsagesJson,
+    pub cipher_suites: UsagesJson,
+    pub groups: UsagesJson,
+    pub key_types: UsagesJson,
 }
 
-type UsagesJson = BTreeMap<&'static str, UsageJson>;
+pub type UsagesJson = BTreeMap<String, UsageJson>;
 
-#[derive(Serialize)]
-struct UsageJson {
-    count: u64,
-    last: Rfc3339Time,
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct UsageJson {
+    pub count: u64,
+    pub last: Rfc3339Time,
 }
 
 impl CountsJson {
@@ -55,7 +57,7 @@ fn by_name(usages: &Usages) -> UsagesJson {
             count: usage.count,
             last: Rfc3339Time(usage.last),
         };
-        (usage.name, json)
+        (usage.name.into(), json)
     });
     entries.collect()
 }
@@ -79,24 +81,29 @@ impl HostHandshakes {
     }
 }
 
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HandshakesResponse {
+    pub since: Rfc3339Time,
+    /// When the newest replica started. Only the sum of several replicas has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub newest_since: Option<Rfc3339Time>,
+    pub total: CountsJson,
+    pub rows: usize,
+    pub hosts: Vec<HandshakesRow>,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HandshakesRow {
+    pub host: String,
+    #[serde(flatten)]
+    pub counts: CountsJson,
+}
+
 /// Returns one page of the hosts that have had a handshake, sorted by their number of TLS 1.2
 /// handshakes, highest first.
 pub fn handshakes(state: &AdminState, query: &Query) -> Result<String, ApiRejection> {
-    #[derive(Serialize)]
-    struct HandshakesResponse<'a> {
-        since: Rfc3339Time,
-        total: CountsJson,
-        rows: usize,
-        hosts: Vec<HandshakesRow<'a>>,
-    }
-
-    #[derive(Serialize)]
-    struct HandshakesRow<'a> {
-        host: &'a str,
-        #[serde(flatten)]
-        counts: CountsJson,
-    }
-
     let negotiations = state.monitor.negotiations();
     let by_host = &negotiations.by_host;
     let search = query.search();
@@ -112,11 +119,12 @@ pub fn handshakes(state: &AdminState, query: &Query) -> Result<String, ApiReject
 
     let page = found.iter().skip(query.offset()?).take(query.limit()?);
     let hosts = page.map(|(host, counts)| HandshakesRow {
-        host,
+        host: host.clone(),
         counts: CountsJson::new(counts),
     });
     Ok(to_json(&HandshakesResponse {
         since: Rfc3339Time(state.view().started),
+        newest_since: None,
         total: CountsJson::new(&negotiations.total),
         rows: found.len(),
         hosts: hosts.collect(),

@@ -35,18 +35,18 @@ const LISTENERS: usize = 20;
 #[derive(Serialize)]
 struct HostResponse<'a> {
     #[serde(flatten)]
-    verdict: VerdictJson<'a>,
-    problems: Vec<ProblemJson<'a>>,
+    verdict: VerdictJson,
+    problems: Vec<ProblemJson>,
     diagnostics: Vec<&'a Diagnostic>,
-    changes: Vec<ChangeJson<'a>>,
-    traffic: Charts<'a>,
+    changes: Vec<ChangeJson>,
+    traffic: Charts,
     listeners: BTreeSet<&'a str>,
-    routes: Vec<RouteDetails<'a>>,
+    routes: Vec<RouteDetails>,
     errors: Vec<ErrorJson>,
     denied: Vec<ErrorJson>,
     /// The worst of `certificates`.
-    certificate: Option<CertificateDetails<'a>>,
-    certificates: Vec<CertificateDetails<'a>>,
+    certificate: Option<CertificateDetails>,
+    certificates: Vec<CertificateDetails>,
     negotiated: Option<HostHandshakes>,
 }
 

@@ -52,10 +52,10 @@ pub fn overview(state: &AdminState, now: Timestamp) -> String {
         waiting_edits: Option<&'a str>,
         sentence: Vec<SummaryClause>,
         counts: HostCounts,
-        newest: Option<VerdictJson<'a>>,
+        newest: Option<VerdictJson>,
         expiring: Vec<Expiring<'a>>,
-        changes: Vec<ChangeJson<'a>>,
-        traffic: Charts<'a>,
+        changes: Vec<ChangeJson>,
+        traffic: Charts,
     }
 
     let view = state.view();

@@ -11,7 +11,7 @@ use portcullis_store::objects::{Kind, ObjectName};
 use portcullis_telemetry::policy_stats::DryRunResult;
 use portcullis_telemetry::worker_stats::WorkerStats;
 use portcullis_tls::spiffe::SpiffeId;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::{AdminState, sum_by_key};
 
@@ -177,18 +177,19 @@ fn is_policy(object: &ObjectRef) -> bool {
 }
 
 /// Totals for `/api/v1/status`.
-#[derive(Serialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Summary {
     /// Workloads with at least one policy.
-    workloads: usize,
+    pub workloads: usize,
     /// Policies that apply to a workload, including those in dry-run mode.
-    policies: usize,
-    dry_run: usize,
-    dangling: usize,
+    pub policies: usize,
+    pub dry_run: usize,
+    pub dangling: usize,
     /// The first references to missing policies, without duplicates.
-    dangling_keys: Vec<String>,
-    rejected: usize,
-    denied: u64,
+    pub dangling_keys: Vec<String>,
+    pub rejected: usize,
+    pub denied: u64,
 }
 
 impl Summary {

@@ -5,12 +5,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
-use portcullis_base::names::HostPattern;
 use portcullis_settings::Settings;
 use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey};
 use portcullis_snapshot::mesh::edge::BackendLink;
 use portcullis_snapshot::routing::gateways::{Listener, ListenerMode};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::access::{RouteAccess, RuleJson};
 use super::endpoint_counts::EndpointCounts;
@@ -19,40 +18,41 @@ use super::routes::{EndpointJson, PerBackend, addresses};
 use crate::monitor::configuration::Configuration;
 use crate::monitor::health_report::HealthReport;
 use crate::monitor::hosts::Weight;
-use crate::monitor::inventory::ListenerSource;
 use crate::monitor::problem::{ServingState, sentence};
 use crate::monitor::relays::{ListeningPort, PortTransport, RelayedPort};
 use crate::rfc3339::Rfc3339Time;
 use crate::{AdminState, to_json};
 
 /// One row of the list of ports.
-#[derive(Serialize)]
-pub struct PortJson<'a> {
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PortJson {
     #[serde(flatten)]
-    port: ListeningPort,
-    protocol: &'static str,
-    setting: Option<&'static str>,
-    listener: Option<&'a str>,
-    hostname: Option<&'a HostPattern>,
+    pub port: ListeningPort,
+    pub protocol: String,
+    pub setting: Option<String>,
+    pub listener: Option<String>,
+    pub hostname: Option<String>,
     /// Hosts with routes on a listener.
-    hosts: Option<usize>,
+    pub hosts: Option<usize>,
     /// The ConfigMap or route with the backends.
-    object: Option<String>,
-    state: ServingState,
-    cause: Option<String>,
-    message: Option<String>,
-    since: Option<Rfc3339Time>,
-    access_rules: Vec<RuleJson>,
-    backends: Vec<BackendJson>,
+    pub object: Option<String>,
+    pub state: ServingState,
+    pub cause: Option<String>,
+    pub message: Option<String>,
+    pub since: Option<Rfc3339Time>,
+    pub access_rules: Vec<RuleJson>,
+    pub backends: Vec<BackendJson>,
 }
 
-#[derive(Serialize)]
-struct BackendJson {
-    backend: Option<String>,
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BackendJson {
+    pub backend: Option<String>,
     #[serde(flatten)]
-    weight: Option<Weight>,
-    endpoints: EndpointCounts,
-    addresses: Rc<[EndpointJson]>,
+    pub weight: Option<Weight>,
+    pub endpoints: EndpointCounts,
+    pub addresses: Rc<[EndpointJson]>,
 }
 
 impl BackendJson {
@@ -91,15 +91,16 @@ enum PortRow<'a> {
     Relay(&'a RelayedPort),
 }
 
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PortsResponse {
+    pub bind_addresses: Vec<IpAddr>,
+    pub rows: usize,
+    pub ports: Vec<PortJson>,
+}
+
 /// Returns one page of the ports that match the search, wherever they are configured.
 pub fn ports(state: &AdminState, query: &Query, now: Timestamp) -> Result<String, ApiRejection> {
-    #[derive(Serialize)]
-    struct PortsResponse<'a> {
-        bind_addresses: &'a [IpAddr],
-        rows: usize,
-        ports: Vec<PortJson<'a>>,
-    }
-
     let observed = state.monitor.observe(now);
     let survey = &observed.survey;
     let offset = query.offset()?;
@@ -127,18 +128,18 @@ pub fn ports(state: &AdminState, query: &Query, now: Timestamp) -> Result<String
         .chain(survey.relays.iter().map(PortRow::Relay));
     let (ports, rows) = page(all, &survey.configuration, query, offset)?;
     Ok(to_json(&PortsResponse {
-        bind_addresses: &snapshot.settings.bind_address,
+        bind_addresses: snapshot.settings.bind_address.to_vec(),
         rows,
         ports,
     }))
 }
 
 /// Returns the first page of TCP and UDP services, and the number of remaining ones.
-pub fn services<'a>(
-    survey: &'a HealthReport,
+pub fn services(
+    survey: &HealthReport,
     query: &Query,
     is_listed: impl Fn(&RelayedPort) -> bool,
-) -> Result<(Vec<PortJson<'a>>, usize), ApiRejection> {
+) -> Result<(Vec<PortJson>, usize), ApiRejection> {
     let all = survey
         .relays
         .iter()
@@ -153,10 +154,10 @@ pub fn services<'a>(
 /// match the search.
 fn page<'a>(
     all: impl Iterator<Item = PortRow<'a>>,
-    configuration: &'a Configuration,
+    configuration: &Configuration,
     query: &Query,
     offset: usize,
-) -> Result<(Vec<PortJson<'a>>, usize), ApiRejection> {
+) -> Result<(Vec<PortJson>, usize), ApiRejection> {
     let search = query.search();
     let mut rows: Vec<_> = all
         .filter(|row| row.matches(&search, configuration))
@@ -334,14 +335,14 @@ impl<'a> PortRow<'a> {
     /// backend share.
     fn json(
         self,
-        configuration: &'a Configuration,
+        configuration: &Configuration,
         [tcp, udp]: &mut [PerBackend<EndpointJson>; 2],
-    ) -> PortJson<'a> {
+    ) -> PortJson {
         let mut json = PortJson {
             port: self.port(),
-            protocol: self.protocol(),
+            protocol: self.protocol().into(),
             setting: None,
-            listener: self.listener(),
+            listener: self.listener().map(Into::into),
             hostname: None,
             hosts: None,
             object: None,
@@ -355,7 +356,7 @@ impl<'a> PortRow<'a> {
 
         match self {
             Self::Setting { key, .. } => {
-                json.setting = Some(key);
+                json.setting = Some(key.into());
                 let snapshot = &configuration.snapshot;
 
                 // A port that serves hosts lists `default-backend-service`, which gets the requests
@@ -375,7 +376,7 @@ impl<'a> PortRow<'a> {
                 json.hostname = configuration
                     .inventory
                     .listener(&listener.id)
-                    .map(ListenerSource::host);
+                    .map(|source| source.host().to_string());
                 // `hosts` has the hosts of HTTP routes, and `backends` has the hosts of TLS routes.
                 json.hosts =
                     Some(listener.hosts.values().count() + listener.backends.values().count());
@@ -395,7 +396,7 @@ impl<'a> PortRow<'a> {
     }
 }
 
-impl PortJson<'_> {
+impl PortJson {
     /// Adds the worst problem, the access rules and the backends of a TCP or UDP port.
     fn describe_relay(
         &mut self,

@@ -6,14 +6,14 @@ mod exceeded;
 mod overload;
 mod watches;
 
-use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
 
 use portcullis_base::clock::Timestamp;
-use portcullis_base::diagnostics::{Diagnostic, DiagnosticSet, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::json::{DiagnosticJson, ObjectJson};
+use portcullis_base::diagnostics::{Diagnostic, DiagnosticSet, Reason, Severity};
 use portcullis_base::names::HostPattern;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::changes::ChangeJson;
 use super::query::{ApiRejection, Query, SearchTerm};
@@ -29,23 +29,24 @@ use crate::{AdminState, to_json};
 const NAMED_HOSTS: usize = 5;
 
 /// A [`ServingProblem`] with the first hosts and ports that it affects.
-#[derive(Serialize)]
-pub struct ProblemJson<'a> {
-    state: ServingState,
-    reason: Reason,
-    cause: String,
-    symptom: &'static str,
-    object: Option<&'a ObjectRef>,
-    message: &'a str,
-    repair: Instructions,
-    since: Rfc3339Time,
-    hosts: Vec<&'a HostPattern>,
-    more_hosts: usize,
-    ports: Vec<String>,
-    more_ports: usize,
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ProblemJson {
+    pub state: ServingState,
+    pub reason: String,
+    pub cause: String,
+    pub symptom: String,
+    pub object: Option<ObjectJson>,
+    pub message: String,
+    pub repair: Instructions,
+    pub since: Rfc3339Time,
+    pub hosts: Vec<String>,
+    pub more_hosts: usize,
+    pub ports: Vec<String>,
+    pub more_ports: usize,
     /// This problem can be the cause of the ones after it.
-    underlying: bool,
-    preceded_by: Option<ChangeJson<'a>>,
+    pub underlying: bool,
+    pub preceded_by: Option<ChangeJson>,
 }
 
 /// The hosts and ports that a problem affects.
@@ -57,11 +58,11 @@ pub struct ProblemScope<'a> {
     has_own_repairs: bool,
 }
 
-impl<'a> ProblemJson<'a> {
+impl ProblemJson {
     pub fn new(
-        problem: &'a ServingProblem,
-        scope: &ProblemScope<'a>,
-        change: Option<&'a RecentChange>,
+        problem: &ServingProblem,
+        scope: &ProblemScope<'_>,
+        change: Option<&RecentChange>,
     ) -> Self {
         let ProblemScope { hosts, ports, .. } = scope;
         let mut repair = problem.repair.clone();
@@ -73,14 +74,18 @@ impl<'a> ProblemJson<'a> {
 
         Self {
             state: problem.state,
-            reason: problem.reason,
+            reason: problem.reason.as_str().into(),
             cause: problem.cause(),
-            symptom: problem.symptom,
-            object: problem.object.as_ref(),
-            message: &problem.message,
+            symptom: problem.symptom.into(),
+            object: problem.object.as_ref().map(Into::into),
+            message: problem.message.clone(),
             repair,
             since: Rfc3339Time(problem.since),
-            hosts: hosts.iter().take(NAMED_HOSTS).copied().collect(),
+            hosts: hosts
+                .iter()
+                .take(NAMED_HOSTS)
+                .map(ToString::to_string)
+                .collect(),
             more_hosts: hosts.len().saturating_sub(NAMED_HOSTS),
             ports: ports
                 .iter()
@@ -94,20 +99,21 @@ impl<'a> ProblemJson<'a> {
     }
 }
 
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ProblemsResponse {
+    pub problems: Vec<ProblemJson>,
+    pub diagnostics: Vec<DiagnosticJson>,
+    /// The length of the longer list.
+    pub rows: usize,
+    /// The number of entries that the limit has cut from both lists.
+    pub more: usize,
+    pub not_ready_because: Option<String>,
+}
+
 /// Lists the current problems and diagnostics. The `offset` and `limit` parameters apply to each of
 /// the two lists.
 pub fn problems(state: &AdminState, query: &Query, now: Timestamp) -> Result<String, ApiRejection> {
-    #[derive(Serialize)]
-    struct ProblemsResponse<'a> {
-        problems: Vec<ProblemJson<'a>>,
-        diagnostics: Vec<Cow<'a, Diagnostic>>,
-        /// The length of the longer list.
-        rows: usize,
-        /// The number of entries that the limit has cut from both lists.
-        more: usize,
-        not_ready_because: Option<String>,
-    }
-
     let view = state.view();
     let observed = state.monitor.observe(now);
     let offset = query.offset()?;
@@ -149,7 +155,12 @@ pub fn problems(state: &AdminState, query: &Query, now: Timestamp) -> Result<Str
         });
     Ok(to_json(&ProblemsResponse {
         problems: problems.collect(),
-        diagnostics: diagnostics.into_iter().skip(offset).take(limit).collect(),
+        diagnostics: diagnostics
+            .iter()
+            .skip(offset)
+            .take(limit)
+            .map(|found| found.as_ref().into())
+            .collect(),
         rows,
         more,
         not_ready_because: view.unready(),

@@ -1,12 +1,10 @@
 //! `/api/v1/hosts`, and the routes of `/api/v1/host` with the state of each endpoint.
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use ahash::{HashMap, HashSet};
-use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey, ClusterMap, Endpoint};
 use portcullis_snapshot::backends::endpoint_health::{EndpointFailure, FailureKind};
@@ -14,7 +12,7 @@ use portcullis_snapshot::mesh::edge::BackendLink;
 use portcullis_snapshot::routing::conditions::Conditions;
 use portcullis_snapshot::routing::hosts::{BackendProtocol, RouteAction};
 use portcullis_store::batch::SitePlace;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::access::{RouteAccess, RuleJson};
 use super::query::Query;
@@ -26,15 +24,23 @@ use crate::monitor::hosts::{
 use crate::rfc3339::Rfc3339Time;
 use crate::{AdminState, to_json};
 
+/// [`hosts`] writes this form one host at a time.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HostsResponse {
+    pub hosts: Vec<HostJson>,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HostJson {
+    pub host: String,
+    pub tls: bool,
+    pub routes: Vec<RouteJson>,
+}
+
 /// Returns all hosts that match the search, with their routes.
 pub fn hosts(state: &AdminState, query: &Query) -> String {
-    #[derive(Serialize)]
-    struct HostJson<'a> {
-        host: &'a HostPattern,
-        tls: bool,
-        routes: Vec<RouteJson<'a>>,
-    }
-
     let snapshot = state.shared.load();
     let mut all = served_hosts(&snapshot);
     let search = query.search();
@@ -46,14 +52,19 @@ pub fn hosts(state: &AdminState, query: &Query) -> String {
     for (position, host) in all.into_iter().enumerate() {
         let parents = host.parents();
         let routes = host.routes.iter().map(|route| RouteJson {
-            parents: parents.get(&route.owner()).cloned().unwrap_or_default(),
+            parents: parents
+                .get(&route.owner())
+                .into_iter()
+                .flatten()
+                .map(ToString::to_string)
+                .collect(),
             ..RouteJson::new(&host, route, &snapshot.clusters, &mut unhealthy)
         });
         if position > 0 {
             json.push(',');
         }
         json += &to_json(&HostJson {
-            host: &host.pattern,
+            host: host.pattern.to_string(),
             tls: host.has_tls(),
             routes: routes.collect(),
         });
@@ -94,70 +105,72 @@ impl<T> PerBackend<T> {
     }
 }
 
-#[derive(Serialize)]
-struct RouteJson<'a> {
-    path: &'a str,
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RouteJson {
+    pub path: String,
     /// The name of the Ingress, or of the object of `kind`.
-    ingress: String,
+    pub ingress: String,
     /// The kind of the route's object. It is left out for an Ingress.
     #[serde(skip_serializing_if = "Option::is_none")]
-    kind: Option<Kind>,
+    pub kind: Option<String>,
     /// The key of the site that defines the route.
     #[serde(skip_serializing_if = "Option::is_none")]
-    site: Option<&'a str>,
+    pub site: Option<String>,
     /// The Gateways and ListenerSets that serve the route for this host.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    parents: BTreeSet<&'a str>,
+    pub parents: BTreeSet<String>,
     /// Service and port, or the targets of a site; null if the route forwards to no backend.
-    backend: Option<String>,
+    pub backend: Option<String>,
     /// The status of a redirect or a fixed response.
     #[serde(skip_serializing_if = "Option::is_none")]
-    status: Option<u16>,
-    protocol: &'static str,
+    pub status: Option<u16>,
+    pub protocol: String,
     /// This route gets a share of the requests of the one before it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    canary: bool,
+    pub canary: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    canary_by: Vec<String>,
+    pub canary_by: Vec<String>,
     #[serde(flatten)]
-    weight: Option<Weight>,
+    pub weight: Option<Weight>,
     /// TLS connections are relayed as bytes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    relayed: bool,
+    pub relayed: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
-    access: Option<String>,
-    endpoints: usize,
+    pub access: Option<String>,
+    pub endpoints: usize,
     /// Unhealthy endpoints, which are skipped while a healthy one exists.
-    unhealthy: Rc<[UnhealthyJson]>,
+    pub unhealthy: Rc<[UnhealthyJson]>,
     /// Why requests get an error response.
-    unavailable: Option<Cow<'static, str>>,
-    requests: u64,
+    pub unavailable: Option<String>,
+    pub requests: u64,
     /// Requests with a status of 500 or more.
-    failed: u64,
+    pub failed: u64,
 }
 
-#[derive(Serialize)]
-struct UnhealthyJson {
-    endpoint: String,
-    reason: &'static str,
-    since: Rfc3339Time,
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct UnhealthyJson {
+    pub endpoint: String,
+    pub reason: String,
+    pub since: Rfc3339Time,
 }
 
 impl UnhealthyJson {
     fn new((endpoint, failure): (&Endpoint, EndpointFailure)) -> Self {
         Self {
             endpoint: endpoint.to_string(),
-            reason: failure.kind.name(),
+            reason: failure.kind.name().into(),
             since: Rfc3339Time(failure.since),
         }
     }
 }
 
-impl<'a> RouteJson<'a> {
+impl RouteJson {
     /// Describes one backend of a rule. Routes with the same backend share its list in `unhealthy`.
     fn new(
         host: &ServedHost,
-        served: &'a ServedRoute,
+        served: &ServedRoute,
         clusters: &ClusterMap,
         unhealthy: &mut PerBackend<UnhealthyJson>,
     ) -> Self {
@@ -166,8 +179,8 @@ impl<'a> RouteJson<'a> {
         let unavailable = match &route.action {
             RouteAction::Forward(_) => cluster
                 .and_then(|cluster| cluster.unavailable)
-                .map(Cow::Borrowed),
-            RouteAction::Refuse(closure) => Some(format!("closed: {closure}").into()),
+                .map(Into::into),
+            RouteAction::Refuse(closure) => Some(format!("closed: {closure}")),
             RouteAction::NotFound => Some("resource backends are not supported".into()),
             RouteAction::Fail => Some("the route has no valid backend".into()),
             // These actions need no backend, and a split is listed as one route for each of its
@@ -177,11 +190,11 @@ impl<'a> RouteJson<'a> {
 
         let classes = || served.counters().map(|counters| counters.by_class());
         Self {
-            path: &route.path,
+            path: route.path.to_string(),
             ingress: route.owner.to_string(),
             // The kind is omitted for an Ingress, which the `ingress` field already implies.
-            kind: Some(served.route.kind).filter(|kind| *kind != Kind::Ingress),
-            site: route.owner.site(),
+            kind: (route.kind != Kind::Ingress).then(|| route.kind.as_str().into()),
+            site: route.owner.site().map(Into::into),
             parents: BTreeSet::new(),
             backend: served.backend().map(|key| describe_backend(key, clusters)),
             status: match &route.action {
@@ -189,7 +202,7 @@ impl<'a> RouteJson<'a> {
                 RouteAction::Respond(response) => Some(response.status.as_u16()),
                 _ => None,
             },
-            protocol: protocol_name(route.policy.protocol),
+            protocol: protocol_name(route.policy.protocol).into(),
             canary: served.share == BackendShare::Canary,
             canary_by: served.canary_selectors(),
             weight: served.weight,
@@ -218,9 +231,9 @@ fn protocol_name(protocol: BackendProtocol) -> &'static str {
 
 /// A route with its conditions, access rules and endpoints.
 #[derive(Serialize)]
-pub struct RouteDetails<'a> {
+pub struct RouteDetails {
     #[serde(flatten)]
-    route: RouteJson<'a>,
+    route: RouteJson,
     /// The file and line of a site.
     #[serde(flatten)]
     place: Option<SitePlace>,
@@ -235,14 +248,14 @@ pub struct RouteDetails<'a> {
 }
 
 /// An endpoint with its state.
-#[derive(Serialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct EndpointJson {
     address: String,
     state: EndpointJsonState,
     since: Option<Rfc3339Time>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum EndpointJsonState {
     Unreachable,
@@ -255,8 +268,8 @@ enum EndpointJsonState {
     OtherZone,
 }
 
-impl<'a> RouteDetails<'a> {
-    pub fn of(host: &'a ServedHost, configuration: &Configuration) -> Vec<Self> {
+impl RouteDetails {
+    pub fn of(host: &ServedHost, configuration: &Configuration) -> Vec<Self> {
         let clusters = &configuration.snapshot.clusters;
         let mut unhealthy = PerBackend::new(host.routes.len());
         // Whether policies deny an endpoint also depends on how the gateway connects to it.
@@ -269,7 +282,7 @@ impl<'a> RouteDetails<'a> {
             let cluster = served.backend().and_then(|key| clusters.get(key));
             lists.of(cluster, |cluster| addresses(cluster, link, configuration))
         };
-        let details = |served: &'a ServedRoute| Self {
+        let details = |served: &ServedRoute| Self {
             route: RouteJson::new(host, served, clusters, &mut unhealthy),
             place: served
                 .route

@@ -10,7 +10,7 @@ use portcullis_base::names::HostPattern;
 use portcullis_certs::lifetime::expires_soon;
 use portcullis_certs::map::ServedCertificate;
 use portcullis_snapshot::routing::gateways::SiteKey;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::access::RouteAccess;
 use super::certificates::served_to_hosts;
@@ -31,42 +31,43 @@ use crate::rfc3339::Rfc3339Time;
 use crate::{AdminState, to_json};
 
 /// One row of the list of hosts: the worst problem, the traffic and the certificate's expiry.
-#[derive(Serialize)]
-pub struct VerdictJson<'a> {
-    host: &'a HostPattern,
-    state: ServingState,
-    tls: TlsState,
-    symptom: &'static str,
-    cause: Option<String>,
-    message: Option<&'a str>,
-    since: Option<Rfc3339Time>,
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VerdictJson {
+    pub host: String,
+    pub state: ServingState,
+    pub tls: TlsState,
+    pub symptom: String,
+    pub cause: Option<String>,
+    pub message: Option<String>,
+    pub since: Option<Rfc3339Time>,
     /// The number of further hosts with the same cause, which get no row.
-    more: usize,
-    endpoints: EndpointCounts,
-    rate: f64,
-    error_rate: f64,
+    pub more: usize,
+    pub endpoints: EndpointCounts,
+    pub rate: f64,
+    pub error_rate: f64,
     /// The part of `error_rate` in which clients gave up on the backend.
-    abandoned_rate: f64,
-    latency_ms: Option<f64>,
+    pub abandoned_rate: f64,
+    pub latency_ms: Option<f64>,
     /// The attempts and the errors of each minute.
-    minutes: Vec<[u64; 2]>,
-    expires: Option<Rfc3339Time>,
-    soon: bool,
-    access: Option<String>,
+    pub minutes: Vec<[u64; 2]>,
+    pub expires: Option<Rfc3339Time>,
+    pub soon: bool,
+    pub access: Option<String>,
     /// `None` stands for routes without access rules.
-    access_variants: BTreeSet<Option<String>>,
-    configuration_errors: usize,
+    pub access_variants: BTreeSet<Option<String>>,
+    pub configuration_errors: usize,
 }
 
-impl<'a> VerdictJson<'a> {
+impl VerdictJson {
     /// Summarizes a host by its worst problem and its traffic of the last minute.
-    pub fn new(verdict: &'a HostVerdict, observed: &MonitorResults) -> Self {
+    pub fn new(verdict: &HostVerdict, observed: &MonitorResults) -> Self {
         Self::in_list(verdict, observed, &mut EndpointCounter::default())
     }
 
     /// Like `new`, but reuses the endpoint counts of other rows in the list.
     fn in_list(
-        verdict: &'a HostVerdict,
+        verdict: &HostVerdict,
         MonitorResults { survey, history }: &MonitorResults,
         endpoints: &mut EndpointCounter,
     ) -> Self {
@@ -82,12 +83,14 @@ impl<'a> VerdictJson<'a> {
         let diagnostics = verdict.other_diagnostics(&survey.configuration);
 
         Self {
-            host: &verdict.host.pattern,
+            host: verdict.host.pattern.to_string(),
             state: verdict.state(),
             tls: verdict.tls,
-            symptom: problem.map_or(verdict.tls.symptom(), |problem| problem.symptom),
+            symptom: problem
+                .map_or(verdict.tls.symptom(), |problem| problem.symptom)
+                .into(),
             cause: problem.map(|problem| problem.cause()),
-            message: problem.map(|problem| problem.message.as_str()),
+            message: problem.map(|problem| problem.message.clone()),
             since: problem.map(|problem| Rfc3339Time(problem.since)),
             // The caller sets this when it groups hosts with the same cause.
             more: 0,
@@ -118,7 +121,8 @@ impl<'a> VerdictJson<'a> {
 }
 
 /// The number of hosts in each state.
-#[derive(Default, Serialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct HostCounts {
     pub fails: usize,
     pub degraded: usize,
@@ -139,19 +143,20 @@ impl HostCounts {
     }
 }
 
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VerdictsResponse {
+    pub counts: HostCounts,
+    pub rows: usize,
+    /// The host that serves the name in `q`.
+    pub named: Option<String>,
+    pub hosts: Vec<VerdictJson>,
+    pub services: Vec<PortJson>,
+    pub more_services: usize,
+}
+
 /// Returns one page of the hosts that match the filters, and the relayed ports that match them.
 pub fn verdicts(state: &AdminState, query: &Query, now: Timestamp) -> Result<String, ApiRejection> {
-    #[derive(Serialize)]
-    struct VerdictsResponse<'a> {
-        counts: HostCounts,
-        rows: usize,
-        /// The host that serves the name in `q`.
-        named: Option<&'a HostPattern>,
-        hosts: Vec<VerdictJson<'a>>,
-        services: Vec<PortJson<'a>>,
-        more_services: usize,
-    }
-
     let flag = |name| {
         query
             .parse(name, "true or false")
@@ -208,7 +213,7 @@ pub fn verdicts(state: &AdminState, query: &Query, now: Timestamp) -> Result<Str
     Ok(to_json(&VerdictsResponse {
         counts,
         rows: rows.len(),
-        named,
+        named: named.map(ToString::to_string),
         hosts: hosts.collect(),
         services,
         more_services,

@@ -9,7 +9,6 @@ use portcullis_snapshot::Snapshot;
 use super::exposition::Exposition;
 use super::families as family;
 use crate::api::certificates::CertificateInUse;
-use crate::api::expiry::others;
 
 /// When an item expires, and when warnings about it start. Values are ordered by expiry.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -63,20 +62,23 @@ fn write_expiry_times(out: &mut Exposition, served: &[CertificateInUse], snapsho
         (labels, *times)
     });
 
-    let other_rows = others(snapshot).into_iter().map(|other| {
-        let labels = [
-            other.kind,
-            &other.object.namespace,
-            &other.object.name,
-            other.subject.unwrap_or_default(),
-            other.issuer,
-        ];
-        let times = ExpiryTimes {
-            expires: other.expires.0,
-            warning_from: Some(other.warning_from.0),
-        };
-        (labels, times)
-    });
+    let mut other_rows = Vec::new();
+    for (source, items) in snapshot.expiries.iter() {
+        for item in items.iter() {
+            let labels = [
+                source.role.name(item),
+                &source.object.namespace,
+                &source.object.name,
+                item.subject.as_deref().unwrap_or_default(),
+                &item.issuer,
+            ];
+            let times = ExpiryTimes {
+                expires: item.not_after,
+                warning_from: Some(item.warning_time()),
+            };
+            other_rows.push((labels, times));
+        }
+    }
 
     // A series must not occur twice, so among equal labels the earliest expiry wins.
     let mut rows = BTreeMap::new();

@@ -21,7 +21,7 @@ use portcullis_snapshot::routing::hosts::{
 use portcullis_snapshot::routing::paths::PathMatch;
 use portcullis_snapshot::tls::client_auth::ClientAuth;
 use portcullis_telemetry::route_stats::RouteCounters;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use super::affected::Affected;
@@ -90,10 +90,10 @@ pub enum BackendShare {
 }
 
 /// A backend gets `weight` of `total_weight` requests.
-#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Weight {
-    weight: u64,
-    total_weight: u64,
+    pub weight: u64,
+    pub total_weight: u64,
 }
 
 impl fmt::Display for Weight {

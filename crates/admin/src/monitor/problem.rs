@@ -13,13 +13,16 @@ use time::macros::format_description;
 pub const NO_SPARE: &str = "Spare not issued";
 
 /// How well a host or port serves its clients, ordered from worst to best.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 #[serde(rename_all = "lowercase")]
 pub enum ServingState {
     /// Clients get an error, at least on one path.
     Fails,
     /// Some requests fail, or all will unless the cause is fixed.
     Degraded,
+    #[default]
     Works,
 }
 
@@ -41,7 +44,7 @@ pub struct ServingProblem {
 }
 
 /// A fix, in the words and commands that suit how the gateway was started.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Instructions {
     pub text: String,
     /// Commands or a manifest to copy.

@@ -14,21 +14,22 @@ use portcullis_snapshot::mesh::edge::BackendLink;
 use portcullis_snapshot::routing::gateways::{ListenerMode, SiteKey};
 use portcullis_snapshot::routing::hosts::Passthrough;
 use portcullis_snapshot::routing::paths::PathMatch;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::hosts::{Weight, backend_shares};
 use super::problem::{ServingProblem, ServingState};
 
 /// The transport protocol of a port.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum PortTransport {
+    #[default]
     Tcp,
     Udp,
 }
 
 /// A port that the gateway listens on.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ListeningPort {
     #[serde(rename = "port")]
     pub number: u16,

@@ -387,7 +387,7 @@ impl Gateway {
     fn idle(&mut self, seconds: i64) -> (Option<usize>, Vec<String>) {
         self.now += seconds;
         let checked = {
-            let MonitorResults { survey, history } = &*lock(&self.complete.observed);
+            let MonitorResults { survey, history } = &*self.complete.observed.lock();
             match survey.hosts_to_recheck(history, self.now) {
                 Affected::Hosts(hosts) => Some(hosts.len()),
                 Affected::All => None,

@@ -1,66 +1,103 @@
 //! The JSON form of a diagnostic, for the admin API and command output.
 
-use std::borrow::Cow;
+use serde::{Deserialize, Serialize, Serializer};
 
-use serde::{Serialize, Serializer};
+use super::{Diagnostic, Effect, MAX_HOSTS, ObjectRef, Repair, Severity};
 
-use super::{Diagnostic, Effect, MAX_HOSTS, ObjectRef, Reason, Repair, Severity};
-use crate::names::HostPattern;
-
-#[derive(Serialize)]
-struct DiagnosticJson<'a> {
-    severity: Severity,
+/// Reasons and kinds are text, because a command also reads those of other versions.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DiagnosticJson {
+    pub severity: Severity,
     #[serde(skip_serializing_if = "Option::is_none")]
-    file: Option<Cow<'a, str>>,
+    pub file: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    object: Option<&'a ObjectRef>,
-    field: &'a str,
-    reason: Reason,
-    message: String,
-    #[serde(skip_serializing_if = "<[_]>::is_empty")]
-    hosts: &'a [HostPattern],
+    pub object: Option<ObjectJson>,
+    pub field: String,
+    pub reason: String,
+    pub message: String,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub hosts: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    effect: Option<&'static str>,
+    pub effect: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    status: Option<u16>,
+    pub status: Option<u16>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    repair: Option<RepairJson<'a>>,
+    pub repair: Option<RepairJson>,
 }
 
-#[derive(Serialize)]
-struct RepairJson<'a> {
-    action: &'static str,
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ObjectJson {
+    pub kind: String,
+    pub namespace: String,
+    pub name: String,
+    /// The key of the site that the object stands for.
     #[serde(skip_serializing_if = "Option::is_none")]
-    object: Option<ObjectRef>,
+    pub site: Option<String>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub struct RepairJson {
+    action: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    or_accept_serial: Option<&'a str>,
+    object: Option<ObjectJson>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    or_accept_serial: Option<String>,
+}
+
+impl From<&ObjectRef> for ObjectJson {
+    fn from(object: &ObjectRef) -> Self {
+        Self {
+            kind: object.kind.as_str().into(),
+            namespace: object.namespace.to_string(),
+            name: object.name.to_string(),
+            site: object.site().map(Into::into),
+        }
+    }
+}
+
+impl From<&Diagnostic> for DiagnosticJson {
+    fn from(found: &Diagnostic) -> Self {
+        let status = match found.effect {
+            Effect::Closed(status) => Some(status.as_u16()),
+            _ => None,
+        };
+        let repair = (found.repair != Repair::Correct).then(|| RepairJson {
+            action: found.repair.name().into(),
+            object: found.repair.object().as_ref().map(Into::into),
+            or_accept_serial: found.repair.acceptable().map(|(_, serial)| serial.into()),
+        });
+
+        Self {
+            severity: found.severity,
+            // serde would reject a path that is not UTF-8.
+            file: found.file.as_ref().map(|file| file.display().to_string()),
+            object: found.object.as_ref().map(Into::into),
+            field: found.field.clone(),
+            reason: found.reason.as_str().into(),
+            message: found.message(),
+            hosts: found
+                .hosts
+                .iter()
+                .take(MAX_HOSTS)
+                .map(ToString::to_string)
+                .collect(),
+            effect: found.effect.name().map(Into::into),
+            status,
+            repair,
+        }
+    }
+}
+
+impl Serialize for ObjectRef {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        ObjectJson::from(self).serialize(serializer)
+    }
 }
 
 impl Serialize for Diagnostic {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let status = match self.effect {
-            Effect::Closed(status) => Some(status.as_u16()),
-            _ => None,
-        };
-        let repair = (self.repair != Repair::Correct).then(|| RepairJson {
-            action: self.repair.name(),
-            object: self.repair.object(),
-            or_accept_serial: self.repair.acceptable().map(|(_, serial)| serial),
-        });
-
-        DiagnosticJson {
-            severity: self.severity,
-            // serde would reject a path that is not UTF-8.
-            file: self.file.as_ref().map(|file| file.to_string_lossy()),
-            object: self.object.as_ref(),
-            field: &self.field,
-            reason: self.reason,
-            message: self.message(),
-            hosts: self.hosts.get(..MAX_HOSTS).unwrap_or(&self.hosts),
-            effect: self.effect.name(),
-            status,
-            repair,
-        }
-        .serialize(serializer)
+        DiagnosticJson::from(self).serialize(serializer)
     }
 }

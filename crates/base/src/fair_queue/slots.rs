@@ -2,8 +2,9 @@
 
 use std::collections::HashMap;
 use std::hash::Hash;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 use super::FairQueue;
@@ -62,7 +63,7 @@ impl<K: Clone + Eq + Hash> FairSlots<K> {
     }
 
     fn lock(&self) -> MutexGuard<'_, SlotsState<K>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn release(&self, mut key: K) {

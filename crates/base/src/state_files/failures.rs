@@ -6,8 +6,9 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// How often a store retries its failed writes and restores files that have disappeared.
 pub const REPAIR_INTERVAL: Duration = Duration::from_secs(10);
@@ -32,7 +33,7 @@ pub struct FailedWrite {
 
 /// Returns the stores that still have a write to retry.
 pub fn failed_writes() -> Vec<FailedWrite> {
-    let mut by_store = lock();
+    let mut by_store = BY_STORE.lock();
     by_store.retain(|_, failure| failure.at.elapsed() < OBSOLETE_AFTER);
 
     by_store
@@ -45,7 +46,7 @@ pub fn failed_writes() -> Vec<FailedWrite> {
 }
 
 pub(super) fn record(store: &Path, file: &Path, error: Option<&io::Error>) {
-    let mut by_store = lock();
+    let mut by_store = BY_STORE.lock();
     if let Some(error) = error {
         let failure = LastWriteFailure {
             file: file.to_owned(),
@@ -60,8 +61,4 @@ pub(super) fn record(store: &Path, file: &Path, error: Option<&io::Error>) {
     if by_store.get(store).is_some_and(|last| last.file == file) {
         by_store.remove(store);
     }
-}
-
-fn lock() -> MutexGuard<'static, BTreeMap<PathBuf, LastWriteFailure>> {
-    BY_STORE.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -6,10 +6,11 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::Uri;
+use parking_lot::Mutex;
 use portcullis_base::text;
 use portcullis_tokens::keys::{KeySet, KeySetError};
 use tokio::sync::Notify;
@@ -66,32 +67,22 @@ pub struct FetchedKeys(Arc<Mutex<BTreeMap<String, String>>>);
 
 impl FetchedKeys {
     pub fn all(&self) -> BTreeMap<String, String> {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.0.lock().clone()
     }
 
     /// Replaces the key sets with the result of [`all`](Self::all), for example from another
     /// process.
     pub fn replace(&self, all: BTreeMap<String, String>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = all;
+        *self.0.lock() = all;
     }
 
     fn get(&self, url: &Uri) -> Option<String> {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&url.to_string())
-            .cloned()
+        self.0.lock().get(&url.to_string()).cloned()
     }
 
     fn set(&self, url: &Uri, keys: &[u8]) {
         let keys = String::from_utf8_lossy(keys).into_owned();
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(url.to_string(), keys);
+        self.0.lock().insert(url.to_string(), keys);
     }
 }
 

@@ -6,9 +6,9 @@
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
-use std::sync::{Mutex, PoisonError};
 
 use aws_lc_rs::digest::{Context, SHA256};
+use parking_lot::Mutex;
 use portcullis_base::clock::Timestamp;
 use portcullis_tls::path::{PeerRole, Trust};
 
@@ -41,7 +41,7 @@ impl AcceptedChains {
         }
         let digest = digest.finish();
 
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         if known
             .get(digest.as_ref())
             .is_some_and(|valid| valid.contains(&now))
@@ -90,7 +90,7 @@ mod tests {
             let issued = authority.issue_server(&key, &names, ttl, NOW).unwrap();
             let leaf = ParsedCertificate::from_der(issued.leaf).unwrap();
             assert!(authority.accepts(&[leaf], NOW));
-            assert_eq!(authority.accepted.0.lock().unwrap().len(), cached);
+            assert_eq!(authority.accepted.0.lock().len(), cached);
         }
     }
 }

@@ -1,8 +1,8 @@
 //! The CSR service's limits: concurrent calls, and calls per second for each caller.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use portcullis_base::fair_queue::{FairPermit, FairSlots};
 use portcullis_tls::spiffe::SpiffeId;
 use time::OffsetDateTime;
@@ -88,7 +88,7 @@ impl CallLimiter {
         now: OffsetDateTime,
     ) -> Result<(), RateExceeded> {
         let caller = (caller.clone(), node.map(str::to_owned));
-        let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut callers = self.callers.lock();
         if callers.len() >= MAX_CALLERS && !callers.contains_key(&caller) {
             // A full bucket is equivalent to no bucket, so removing it loses nothing.
             callers.retain(|_, bucket| {

@@ -1,8 +1,9 @@
 //! In-memory store for tests, with configurable errors.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use portcullis_base::names::object::ObjectName;
 
 use super::{
@@ -44,7 +45,7 @@ pub struct MemoryStore {
 
 impl MemoryStore {
     pub fn contents(&self) -> MutexGuard<'_, MemoryContents> {
-        self.contents.lock().unwrap_or_else(PoisonError::into_inner)
+        self.contents.lock()
     }
 
     fn readable(&self) -> Result<MutexGuard<'_, MemoryContents>, StoreError> {

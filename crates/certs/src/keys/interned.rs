@@ -5,8 +5,9 @@
 //! their total size; beyond it each chain gets its own copy.
 
 use std::collections::HashSet;
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::LazyLock;
 
+use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
 
 /// Maximum total bytes of shared certificates, about 4,000 intermediates.
@@ -22,13 +23,13 @@ static INTERNED: LazyLock<Mutex<Interned>> = LazyLock::new(Mutex::default);
 
 /// Returns the shared copy of `der`, if there is one.
 pub(super) fn find(der: &[u8]) -> Option<&'static [u8]> {
-    let interned = INTERNED.lock().unwrap_or_else(PoisonError::into_inner);
+    let interned = INTERNED.lock();
     interned.certificates.get(der).copied()
 }
 
 /// Returns a shared certificate with these bytes.
 pub(super) fn intern(der: &[u8]) -> CertificateDer<'static> {
-    let mut interned = INTERNED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut interned = INTERNED.lock();
     if let Some(shared) = interned.certificates.get(der) {
         return CertificateDer::from(*shared);
     }

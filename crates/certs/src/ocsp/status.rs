@@ -10,10 +10,13 @@ use serde::{Deserialize, Serialize};
 use super::{ResponseError, Staple};
 
 /// Whether a certificate has a staple, and why not.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum OcspState {
     /// OCSP stapling is disabled.
+    #[default]
     Disabled,
     /// The certificate has no responder URL.
     NoResponder,

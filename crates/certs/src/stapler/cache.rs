@@ -7,10 +7,11 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::{fs, io};
 
 use data_encoding::HEXLOWER;
+use parking_lot::Mutex;
 use portcullis_base::clock::Timestamp;
 use portcullis_base::digests::Fingerprint;
 use portcullis_base::state_files::{self, StateFile};
@@ -124,7 +125,7 @@ impl OcspCache {
 
     fn store(&self, fingerprint: &Fingerprint, response: CachedResponse) -> io::Result<()> {
         // The lock keeps a repair from writing an older response after this one.
-        let mut watched = self.watched();
+        let mut watched = self.watched.lock();
         watched.remove(fingerprint);
 
         let written = self.write(fingerprint, &response);
@@ -141,7 +142,7 @@ impl OcspCache {
 
     /// Retries failed writes, and restores `revoked` or `unknown` responses whose file is lost.
     pub fn repair(&self) {
-        self.watched().retain(|fingerprint, response| {
+        self.watched.lock().retain(|fingerprint, response| {
             let is_written = self.write(fingerprint, response).is_ok();
             !is_written || matches!(response, CachedResponse::Withdrawal(_))
         });
@@ -179,10 +180,6 @@ impl OcspCache {
                 remove(&file);
             }
         }
-    }
-
-    fn watched(&self) -> MutexGuard<'_, BTreeMap<Fingerprint, CachedResponse>> {
-        self.watched.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn file(&self, fingerprint: &Fingerprint, extension: &str) -> StateFile {

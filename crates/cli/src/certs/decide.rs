@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use clap::Args;
-use portcullis_admin::{RenewalRequest, RenewalState};
+use portcullis_admin::api::renewal::{RenewalRequest, RenewalState};
 use portcullis_base::text::printable;
 use portcullis_store::decisions::Decision;
 
@@ -153,26 +153,22 @@ impl Command {
     /// Asks the gateway, or each replica that responds.
     fn states(&self) -> anyhow::Result<Vec<RenewalState>> {
         let path = format!("/api/v1/renewal?name={}", encoded(&self.args.host));
-        let mut answers = Vec::new();
+        let mut states = Vec::<RenewalState>::new();
         match &self.cluster {
-            None => answers.push(self.args.target.admin.get(&path)?),
+            None => states.push(self.args.target.admin.get(&path)?),
             Some(cluster) => {
                 let mut failure = String::new();
                 for replica in cluster.run(cluster.replicas())? {
                     match cluster.run(cluster.get(&replica, &path))? {
-                        Ok(answer) => answers.push(answer),
+                        Ok(answer) => states.push(answer),
                         Err(why) if replica.is_ready => bail!("pod {}: {why}", replica.pod),
                         Err(why) => failure = why,
                     }
                 }
-                anyhow::ensure!(!answers.is_empty(), "no replica responds: {failure}");
+                anyhow::ensure!(!states.is_empty(), "no replica responds: {failure}");
             }
         }
 
-        let states: Vec<RenewalState> = answers
-            .into_iter()
-            .map(serde_json::from_value)
-            .collect::<Result<_, _>>()?;
         if states.iter().all(|state| state.served.is_empty()) {
             bail!("the gateway has no certificate for this name: portcullis certs lists the names");
         }

@@ -9,16 +9,18 @@ use aws_lc_rs::digest::{SHA256, digest};
 use clap::Args;
 use data_encoding::{BASE64, HEXLOWER};
 use futures_util::{StreamExt, TryStreamExt, stream};
+use portcullis_admin::api::certificates::CertificateJson;
+use portcullis_admin::api::{CertificatesResponse, DiagnosticsResponse};
+use portcullis_base::diagnostics::json::DiagnosticJson;
+use portcullis_base::diagnostics::{Reason, Severity};
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::pem;
 use portcullis_kube::{ApiError, ApiObject, Collection};
-use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use crate::admin::encoded;
 use crate::cluster::pods::Replica;
 use crate::cluster::{CONCURRENT, ClusterArgs, ClusterClient, duration};
-use crate::fields::{list, string};
 use crate::output::EscapedText;
 use crate::tickets::secret_name;
 
@@ -216,11 +218,9 @@ impl SecretCertificates {
         replica: &Replica,
     ) -> anyhow::Result<ReplicaProgress> {
         let name = encoded(&self.secret.to_string());
-        let paths = [
-            format!("/api/v1/certificates?secret={name}"),
-            "/api/v1/diagnostics".into(),
-        ];
-        let [certificates, diagnostics] = paths.each_ref().map(|path| cluster.get(replica, path));
+        let path = format!("/api/v1/certificates?secret={name}");
+        let certificates = cluster.get(replica, &path);
+        let diagnostics = cluster.get(replica, "/api/v1/diagnostics");
         Ok(match tokio::try_join!(certificates, diagnostics)? {
             (Ok(certificates), Ok(diagnostics)) => {
                 self.assess_progress(&certificates, &diagnostics)
@@ -230,26 +230,27 @@ impl SecretCertificates {
     }
 
     /// Derives the progress of a replica from its lists of certificates and diagnostics.
-    fn assess_progress(&self, certificates: &Value, diagnostics: &Value) -> ReplicaProgress {
+    fn assess_progress(
+        &self,
+        certificates: &CertificatesResponse,
+        diagnostics: &DiagnosticsResponse,
+    ) -> ReplicaProgress {
         let name = self.secret.to_string();
-        let served: Vec<_> = list(certificates, "certificates")
+        let served: Vec<_> = certificates
+            .certificates
             .iter()
-            .filter(|row| row["secret"] == name)
+            .filter(|row| row.secret.as_ref() == Some(&name))
             .collect();
-        let is_new = |row: &&Value| {
-            self.fingerprints
-                .iter()
-                .any(|new| row["fingerprint"] == **new)
-        };
-        let names_secret = |diagnostic: &&Value| {
-            let mut words = string(diagnostic, "message").split_whitespace();
+        let is_new = |row: &CertificateJson| self.fingerprints.contains(&row.fingerprint);
+        let names_secret = |diagnostic: &&DiagnosticJson| {
+            let mut words = diagnostic.message.split_whitespace();
             words.any(|word| word.trim_end_matches([':', ';', ',', '.']) == name)
         };
-        let mut about = list(diagnostics, "diagnostics").iter().filter(names_secret);
+        let mut about = diagnostics.diagnostics.iter().filter(names_secret);
 
         // With TLS passthrough the backend presents the certificate, so the replica never will.
         // `all` is also true for no rows, which only means that no host uses the Secret yet.
-        if !served.is_empty() && served.iter().all(|row| row["passed_through"] == true) {
+        if !served.is_empty() && served.iter().all(|row| row.passed_through) {
             return ReplicaProgress::Failed(
                 "passes TLS through to the backends of its hosts: rotate the certificate there"
                     .into(),
@@ -258,11 +259,11 @@ impl SecretCertificates {
 
         // A held certificate failed the gateway's checks, so the previous one stays in use and
         // waiting would not help.
-        if let Some(reason) = served.iter().find_map(|row| row["held"].as_str()) {
+        if let Some(reason) = served.iter().find_map(|row| row.held.as_deref()) {
             // Prefer the diagnostic that explains the hold to any other about the Secret.
             let details = about
-                .min_by_key(|diagnostic| diagnostic["reason"] != reason)
-                .map(|diagnostic| format!(": {}", string(diagnostic, "message")));
+                .min_by_key(|diagnostic| diagnostic.reason != reason)
+                .map(|diagnostic| format!(": {}", diagnostic.message));
             return ReplicaProgress::Failed(format!(
                 "holds it back ({reason}){}",
                 details.unwrap_or_default()
@@ -275,21 +276,21 @@ impl SecretCertificates {
         if old.is_none()
             && let Some(new) = served.first()
         {
-            return ReplicaProgress::Serves(string(new, "serial").into());
+            return ReplicaProgress::Serves(new.serial.clone());
         }
 
         // The Secret exists, so a replica that cannot find it is only behind.
-        let error =
-            about.find(|found| found["severity"] == "error" && found["reason"] != "SecretNotFound");
+        let error = about.find(|found| {
+            found.severity == Severity::Error && found.reason != Reason::SecretNotFound.as_str()
+        });
         if let Some(error) = error {
             return ReplicaProgress::Failed(format!(
                 "does not use it ({}): {}",
-                string(error, "reason"),
-                string(error, "message")
+                error.reason, error.message
             ));
         }
         ReplicaProgress::Behind(match old {
-            Some(old) => format!("still serves certificate {}", string(old, "serial")),
+            Some(old) => format!("still serves certificate {}", old.serial),
             None => "serves it for no host: check that an Ingress or Gateway names it".into(),
         })
     }
@@ -297,9 +298,10 @@ impl SecretCertificates {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
+    use crate::fields::decoded;
 
     #[test]
     fn each_host_must_have_the_new_certificate() {
@@ -309,8 +311,8 @@ mod tests {
         };
         let judge = |certificates: Value, diagnostics: Value| {
             wanted.assess_progress(
-                &json!({ "certificates": certificates }),
-                &json!({ "diagnostics": diagnostics }),
+                &decoded(json!({ "certificates": certificates })),
+                &decoded(json!({ "diagnostics": diagnostics })),
             )
         };
         let served = |it, held: Option<&str>| json!({ "secret": "shop/tls", "fingerprint": it, "serial": it, "held": held });

@@ -4,13 +4,14 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use portcullis_admin::Rfc3339Time;
+use portcullis_admin::api::{CertificatesResponse, StatusResponse};
 use serde_json::{Value, json};
 
-pub use super::aspects::Aspect;
-use super::aspects::ReplicaFacts;
+use super::aspects::{Aspect, ReplicaFacts};
 use super::pods::Replica;
 use super::{CONCURRENT, ClusterClient, NoAnswer};
-use crate::fields::{list, number, string};
+use crate::admin::Document;
 use crate::output::{EscapedText, Tone};
 use crate::table::{Cell, Column, TableLayout, TextTable};
 
@@ -21,34 +22,31 @@ const SETTLE: Duration = Duration::from_secs(1);
 const MAX_SHOWN: usize = 5;
 
 /// Each replica's response to the same request.
-pub struct ReplicaComparison {
-    aspect: Aspect,
-    replicas: Vec<(Replica, Result<ReplicaResponse, NoAnswer>)>,
+pub struct ReplicaComparison<T> {
+    replicas: Vec<(Replica, Result<ReplicaResponse<T>, NoAnswer>)>,
 }
 
-struct ReplicaResponse {
-    document: Value,
-    status: Value,
+struct ReplicaResponse<T> {
+    document: Document<T>,
+    status: StatusResponse,
     facts: ReplicaFacts,
     /// The `notBefore` dates of the replica's certificates from Secrets, latest first.
-    issued: Vec<String>,
+    issued: Vec<Rfc3339Time>,
 }
 
-impl ReplicaResponse {
+impl<T: Aspect> ReplicaResponse<T> {
     /// Requests `path` from one replica, together with the data needed to compare it with others.
     /// The outer error ends the command; the inner one concerns only this replica.
     async fn fetch(
         cluster: &ClusterClient,
         replica: &Replica,
         path: &str,
-        aspect: Aspect,
     ) -> anyhow::Result<Result<Self, NoAnswer>> {
         let certificates = async {
-            let is_wanted = aspect.includes_certificates();
-            if is_wanted {
+            if T::INCLUDES_CERTIFICATES {
                 cluster.get(replica, "/api/v1/certificates").await
             } else {
-                Ok(Ok(Value::Null))
+                Ok(Ok(CertificatesResponse::default()))
             }
         };
         let all = tokio::try_join!(
@@ -59,23 +57,29 @@ impl ReplicaResponse {
 
         Ok(match all {
             (Ok(document), Ok(status), Ok(certificates)) => {
-                Ok(Self::new(aspect, document, status, &certificates))
+                Ok(Self::new(document, status, &certificates))
             }
             (Err(why), ..) | (_, Err(why), _) | (.., Err(why)) => Err(why),
         })
     }
 
-    fn new(aspect: Aspect, document: Value, status: Value, certificates: &Value) -> Self {
+    fn new(
+        document: Document<T>,
+        status: StatusResponse,
+        certificates: &CertificatesResponse,
+    ) -> Self {
         let mut facts = ReplicaFacts::new();
-        aspect.add_facts(&document, &mut facts);
-        Aspect::Certificates.add_facts(certificates, &mut facts);
+        document.fields.add_facts(&mut facts);
+        certificates.add_facts(&mut facts);
 
-        let all = list(&document, "certificates")
+        let all = document
+            .fields
+            .certificates()
             .iter()
-            .chain(list(certificates, "certificates"));
-        let mut issued: Vec<String> = all
-            .filter(|certificate| certificate["secret"].is_string())
-            .map(|certificate| string(certificate, "not_before").into())
+            .chain(&certificates.certificates);
+        let mut issued: Vec<_> = all
+            .filter(|certificate| certificate.secret.is_some())
+            .map(|certificate| certificate.not_before)
             .collect();
         issued.sort_unstable_by(|a, b| b.cmp(a));
         Self {
@@ -88,9 +92,10 @@ impl ReplicaResponse {
 
     /// Returns the error of a failing watch, which makes the replica miss changes.
     fn source_error(&self) -> Option<&str> {
-        list(&self.status, "sources")
+        self.status
+            .sources
             .iter()
-            .find_map(|source| source["last_error"].as_str())
+            .find_map(|source| source.last_error.as_deref())
     }
 
     /// Returns a line for each subject whose facts differ from `reference`.
@@ -125,16 +130,15 @@ impl ReplicaResponse {
     }
 }
 
-impl ReplicaComparison {
-    pub fn fetch(cluster: &ClusterClient, path: &str, aspect: Aspect) -> anyhow::Result<Self> {
+impl<T: Aspect> ReplicaComparison<T> {
+    pub fn fetch(cluster: &ClusterClient, path: &str) -> anyhow::Result<Self> {
         let ask = async || {
             let answers = stream::iter(cluster.replicas().await?).map(async |replica| {
-                ReplicaResponse::fetch(cluster, &replica, path, aspect)
+                ReplicaResponse::fetch(cluster, &replica, path)
                     .await
                     .map(|answer| (replica, answer))
             });
             anyhow::Ok(Self {
-                aspect,
                 replicas: answers.buffered(CONCURRENT).try_collect().await?,
             })
         };
@@ -160,8 +164,8 @@ impl ReplicaComparison {
         })
     }
 
-    pub fn answers(&self) -> impl Iterator<Item = &Value> {
-        self.answered().map(|(_, answer)| &answer.document)
+    pub fn answers(&self) -> impl Iterator<Item = &T> {
+        self.answered().map(|(_, answer)| &answer.document.fields)
     }
 
     pub fn json(&self) -> Value {
@@ -180,7 +184,7 @@ impl ReplicaComparison {
                         "differences",
                         json!(reference.map(|reference| answer.differences(reference))),
                     );
-                    add("answer", answer.document.clone())
+                    add("answer", answer.document.json.clone())
                 }
                 Err(why) => add("error", json!(why)),
             };
@@ -193,16 +197,16 @@ impl ReplicaComparison {
     /// attention.
     pub fn text(
         &self,
-        table: &dyn Fn(&Value, TableLayout) -> EscapedText,
+        table: &dyn Fn(&T, TableLayout) -> EscapedText,
         layout: TableLayout,
     ) -> EscapedText {
         let mut text = EscapedText::default();
         let reference = self.reference();
         if let Some((shown, answer)) = reference {
-            let mut merged = answer.document.clone();
+            let mut merged = answer.document.fields.clone();
             let others = self.answered().filter(|(replica, _)| *replica != shown);
             for (_, other) in others {
-                self.aspect.merge(&mut merged, &other.document);
+                merged.merge(&other.document.fields);
             }
             text = table(&merged, layout);
             text.line("");
@@ -215,15 +219,10 @@ impl ReplicaComparison {
                 .answered()
                 .all(|(_, answer)| answer.source_error().is_none());
         match self.replicas.len() {
-            // The replicas are the subject of `status`, so it always lists them.
-            _ if !is_fine || self.aspect == Aspect::Status => {
-                text.append(&self.table(reference, layout))
-            }
+            _ if !is_fine || T::LISTS_REPLICAS => text.append(&self.table(reference, layout)),
             1 => text.line("The gateway has 1 replica."),
             // Changes and handshakes are merged but not compared, so agreement cannot be claimed.
-            count if matches!(self.aspect, Aspect::Changes | Aspect::Handshakes) => {
-                text.line(format_args!("All {count} replicas responded."))
-            }
+            count if T::IS_HISTORY => text.line(format_args!("All {count} replicas responded.")),
             count => text.line(format_args!("All {count} replicas agree.")),
         }
         text
@@ -232,7 +231,7 @@ impl ReplicaComparison {
     /// Lists the replicas, each with its differences from `reference`, whose response was printed.
     fn table(
         &self,
-        reference: Option<(&Replica, &ReplicaResponse)>,
+        reference: Option<(&Replica, &ReplicaResponse<T>)>,
         layout: TableLayout,
     ) -> EscapedText {
         let mut table = TextTable::new([
@@ -270,8 +269,8 @@ impl ReplicaComparison {
     /// reference itself.
     fn describe(
         &self,
-        answer: &ReplicaResponse,
-        reference: &ReplicaResponse,
+        answer: &ReplicaResponse<T>,
+        reference: &ReplicaResponse<T>,
         is_shown: bool,
     ) -> (Cell, Vec<String>) {
         let mut details = answer.differences(reference);
@@ -289,21 +288,20 @@ impl ReplicaComparison {
         if let Some(error) = answer.source_error() {
             details.push(format!("it is missing changes: {error}"));
         }
-        if let Some(why) = answer.status["not_ready_because"].as_str() {
+        if let Some(why) = &answer.status.not_ready_because {
             details.push(format!("not ready: {why}"));
         }
 
-        if self.aspect == Aspect::Status {
+        if T::LISTS_REPLICAS {
             let status = &answer.status;
-            let role = if answer.status["leader"] == true {
+            let role = if answer.status.leader == Some(true) {
                 ", leader"
             } else {
                 ""
             };
             details.push(format!(
                 "version {}, {} requests{role}",
-                string(status, "version"),
-                number(status, "requests")
+                status.version, status.requests
             ));
         }
         (state, details)
@@ -312,23 +310,23 @@ impl ReplicaComparison {
     /// Returns the replica that is most likely right. In order of importance: it is ready, its
     /// watches work, most others agree with it, it has the newest certificates, and it holds the
     /// Lease.
-    fn reference(&self) -> Option<(&Replica, &ReplicaResponse)> {
+    fn reference(&self) -> Option<(&Replica, &ReplicaResponse<T>)> {
         self.answered().rev().max_by_key(|(_, answer)| {
             let agreeing = self
                 .answered()
                 .filter(|(_, other)| other.facts == answer.facts)
                 .count();
             (
-                answer.status["ready"] == true,
+                answer.status.ready,
                 answer.source_error().is_none(),
                 agreeing,
                 &answer.issued,
-                answer.status["leader"] == true,
+                answer.status.leader == Some(true),
             )
         })
     }
 
-    fn answered(&self) -> impl DoubleEndedIterator<Item = (&Replica, &ReplicaResponse)> {
+    fn answered(&self) -> impl DoubleEndedIterator<Item = (&Replica, &ReplicaResponse<T>)> {
         self.replicas
             .iter()
             .filter_map(|(replica, answer)| Some((replica, answer.as_ref().ok()?)))
@@ -337,7 +335,11 @@ impl ReplicaComparison {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_admin::api::problems::ProblemsResponse;
+    use portcullis_admin::monitor::checks::issuance::NameStatus;
+
     use super::*;
+    use crate::fields::decoded;
 
     fn replica(name: char) -> Replica {
         let container = json!({ "image": "portcullis", "args": ["serve"] });
@@ -351,21 +353,16 @@ mod tests {
     fn compare(all: &[Option<(Value, &str, Value)>]) -> (bool, String) {
         let replicas = all.iter().zip('a'..).map(|(it, name)| {
             let answer = it.clone().map(|(diagnostics, serial, status)| {
-                let served = json!({ "certificates": [{ "secret": "shop/tls", "serial": serial, "not_before": serial }, { "serial": name }] });
-                ReplicaResponse::new(Aspect::Problems, json!({ "diagnostics": diagnostics }), status, &served)
+                let served = json!({ "certificates": [{ "secret": "shop/tls", "serial": serial, "not_before": format!("2027-01-{serial}T00:00:00Z") }, { "serial": name }] });
+                ReplicaResponse::new(decoded(json!({ "diagnostics": diagnostics })), decoded(status), &decoded(served))
             });
             (replica(name), answer.ok_or_else(|| "no response".into()))
         });
         let comparison = ReplicaComparison {
-            aspect: Aspect::Problems,
             replicas: replicas.collect(),
         };
-        let reasons = |answer: &Value| {
-            list(answer, "diagnostics")
-                .iter()
-                .map(|it| string(it, "reason"))
-                .collect()
-        };
+        let reasons =
+            |answer: &ProblemsResponse| answer.diagnostics.iter().map(|it| &it.reason).collect();
         (
             comparison.agrees(),
             comparison
@@ -449,20 +446,23 @@ mod tests {
 
     #[test]
     fn the_replica_that_got_furthest_answers_for_a_name() {
-        let aspect = Aspect::Issuance;
         let mut states = ["never_asked", "ask_failed", "ask_refused"];
         for _ in 0..states.len() {
             states.rotate_left(1);
             let replicas = states.iter().zip('a'..).map(|(state, name)| {
                 let document = json!({ "served": false, "state": state });
-                let answer = ReplicaResponse::new(aspect, document, json!({}), &Value::Null);
+                let answer = ReplicaResponse::<NameStatus>::new(
+                    decoded(document),
+                    Default::default(),
+                    &Default::default(),
+                );
                 (replica(name), Ok(answer))
             });
             let replicas = replicas.collect();
-            let comparison = ReplicaComparison { aspect, replicas };
+            let comparison = ReplicaComparison { replicas };
 
             let text = comparison.text(
-                &|answer, _| [string(answer, "state")].into_iter().collect(),
+                &|answer, _| [&answer.state].into_iter().collect(),
                 TableLayout::PIPED,
             );
             assert_eq!(text.split_whitespace().next(), Some("ask_refused"));

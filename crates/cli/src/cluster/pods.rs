@@ -11,7 +11,6 @@ use serde_json::Value;
 use super::ClusterClient;
 use crate::admin::PORT;
 use crate::arguments::CONTROLLER;
-use crate::fields::{list, string};
 
 /// The manifests and the chart set at least one of these.
 const LABELS: [&str; 2] = [
@@ -166,6 +165,14 @@ impl Replica {
             instance => format!("-n {} -l {INSTANCE}={instance}", self.pod.namespace),
         }
     }
+}
+
+fn string<'a>(value: &'a Value, key: &str) -> &'a str {
+    value[key].as_str().unwrap_or_default()
+}
+
+fn list<'a>(value: &'a Value, key: &str) -> &'a [Value] {
+    value[key].as_array().map_or(&[], Vec::as_slice)
 }
 
 fn arguments(container: &Value) -> Vec<&str> {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use http::Request;
 use http::header::HOST;
 use http_body_util::Full;
+use portcullis_admin::api::CertificatesResponse;
 use portcullis_base::http_exchange::response;
 use rcgen::ExtendedKeyUsagePurpose;
 use time::OffsetDateTime;
@@ -62,9 +63,9 @@ impl BadRenewal {
         let held = async {
             loop {
                 let answer = certificates(admin).await?;
-                let mut all = answer["certificates"].as_array().into_iter().flatten();
-                if let Some(reason) = all.find_map(|certificate| certificate["held"].as_str()) {
-                    return Ok(reason.to_owned());
+                let mut all = answer.certificates.into_iter();
+                if let Some(reason) = all.find_map(|certificate| certificate.held) {
+                    return Ok(reason);
                 }
                 sleep(Duration::from_millis(10)).await;
             }
@@ -104,7 +105,7 @@ impl BadRenewal {
     }
 }
 
-async fn certificates(admin: SocketAddr) -> anyhow::Result<serde_json::Value> {
+async fn certificates(admin: SocketAddr) -> anyhow::Result<CertificatesResponse> {
     const MAX_BODY: usize = 16 << 20;
     let request = Request::get("/api/v1/certificates")
         .header(HOST, admin.to_string())

@@ -12,10 +12,11 @@ use std::net::{IpAddr, Shutdown};
 use std::os::fd::AsRawFd;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use portcullis_base::state_files;
 use rustix::net::sockopt::socket_peercred;
 use rustix::process::{Uid, geteuid};
@@ -148,7 +149,7 @@ impl SharingServer {
 
     /// Disconnects the other commands, and accepts no more.
     pub fn close(&self) {
-        let mut members = self.members();
+        let mut members = self.members.lock();
         let all = members.take().unwrap_or_default().into_values();
         for connection in all.filter_map(|member| member.connection) {
             let _ = connection.shutdown(Shutdown::Both);
@@ -158,7 +159,7 @@ impl SharingServer {
     /// Serves the sites of another command until its connection closes.
     fn serve(&self, mut stream: &UnixStream, number: u64) -> io::Result<()> {
         // The folder's permissions already exclude other users, but not root.
-        if socket_peercred(stream)?.uid != self.user || self.members().is_none() {
+        if socket_peercred(stream)?.uid != self.user || self.members.lock().is_none() {
             return Ok(());
         }
 
@@ -172,7 +173,8 @@ impl SharingServer {
 
         // Nothing is removed if the sites were rejected or the gateway is stopping.
         let removed = self
-            .members()
+            .members
+            .lock()
             .as_mut()
             .and_then(|members| members.remove(&number))
             .is_some();
@@ -191,7 +193,7 @@ impl SharingServer {
         Sites { hosts, manifests }: Sites,
         connection: Option<UnixStream>,
     ) -> io::Result<()> {
-        let mut members = self.members();
+        let mut members = self.members.lock();
         let members = members
             .as_mut()
             .ok_or_else(|| io::Error::other("it is stopping: try again"))?;
@@ -214,10 +216,6 @@ impl SharingServer {
         let file = self.manifests.join(format!("proxy-{number}.yaml"));
         state_files::stage(&self.manifests, manifests.as_bytes())?.persist(file)?;
         Ok(())
-    }
-
-    fn members(&self) -> MutexGuard<'_, Option<BTreeMap<u64, JoinedCommand>>> {
-        self.members.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,8 +2,8 @@
 //! such a request, so they do not pass through the control loop or the storage.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use portcullis_base::clock::Timestamp;
 use portcullis_base::names::HostName;
 
@@ -42,7 +42,7 @@ impl AcmeActivity {
     /// occurred.
     pub fn orders(&self) -> Vec<(&'static str, u64)> {
         counts(
-            &self.lock().orders,
+            &self.0.lock().orders,
             &["issued", "failed", "limited", "unavailable"],
         )
     }
@@ -50,13 +50,13 @@ impl AcmeActivity {
     /// Returns the number of requests to `acme-ask-url` for each result.
     pub fn asks(&self) -> Vec<(&'static str, u64)> {
         counts(
-            &self.lock().asks,
+            &self.0.lock().asks,
             &["approved", "refused", "failed", "limited"],
         )
     }
 
     pub fn last_answer(&self, name: &HostName) -> Option<(AskResult, Timestamp)> {
-        let recorded = self.lock();
+        let recorded = self.0.lock();
         let (_, result, at) = recorded.answers.iter().find(|(known, ..)| known == name)?;
         Some((result.clone(), *at))
     }
@@ -72,7 +72,7 @@ impl AcmeActivity {
                 _ => "failed",
             },
         };
-        *self.lock().orders.entry(label).or_default() += 1;
+        *self.0.lock().orders.entry(label).or_default() += 1;
     }
 
     pub(super) fn record_answer(&self, name: HostName, result: AskResult, now: Timestamp) {
@@ -82,7 +82,7 @@ impl AcmeActivity {
             AskResult::Failed(_) => "failed",
             AskResult::Limited(_) => "limited",
         };
-        let mut recorded = self.lock();
+        let mut recorded = self.0.lock();
         *recorded.asks.entry(label).or_default() += 1;
 
         recorded.answers.retain(|(known, ..)| *known != name);
@@ -90,10 +90,6 @@ impl AcmeActivity {
             recorded.answers.pop_front();
         }
         recorded.answers.push_back((name, result, now));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, ActivityLog> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use anyhow::{anyhow, ensure};
@@ -12,6 +12,7 @@ use http::header::{AGE, DATE, LINK, RETRY_AFTER};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient, Problem};
+use parking_lot::Mutex;
 use portcullis_base::clock::Timestamp;
 use portcullis_base::http_exchange::ExchangeError;
 use portcullis_base::names::http_url::HttpUrl;
@@ -76,14 +77,11 @@ pub struct CaExchange {
 
 impl Recorder {
     pub fn last(&self) -> CaExchange {
-        self.last
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.last.lock().clone()
     }
 
     fn record(&self, exchange: CaExchange) {
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = exchange;
+        *self.last.lock() = exchange;
     }
 
     /// Whether `url` is at another origin than the CA. An order keeps its URLs when the CA moves,

@@ -2,8 +2,8 @@
 
 use std::cell::RefCell;
 use std::net::{Ipv4Addr, TcpListener};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use rustix::net::{Shutdown, shutdown};
 use rustix::process::{Resource, getrlimit, setrlimit};
 
@@ -31,7 +31,7 @@ impl Drop for ShutdownOnDrop {
 /// Serializes the tests that open 150 to 500 files. Such a test holds the result while it runs.
 pub fn reserve_hundreds() -> Reservation {
     static TURN: Mutex<()> = Mutex::new(());
-    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    let _turn = TURN.lock();
     Reservation { _turn }
 }
 

@@ -8,8 +8,9 @@ use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::Range;
 use std::process;
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::LazyLock;
 
+use parking_lot::Mutex;
 use socket2::{Domain, Socket, Type};
 
 /// The range lies below the kernel's ephemeral ports.
@@ -26,14 +27,14 @@ static ALLOCATOR: LazyLock<Mutex<Allocator>> = LazyLock::new(|| {
 /// Returns ports of 127.0.0.1 that are free for TCP and UDP, and that no other call in any running
 /// process returns.
 pub fn free<const N: usize>() -> [u16; N] {
-    let mut allocator = ALLOCATOR.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut allocator = ALLOCATOR.lock();
     [(); N].map(|()| allocator.next())
 }
 
 /// Like [`free`], for a program that moves on to the next free port if its own is in use. Three
 /// such ports follow the last one, and are never returned.
 pub fn free_with_spares<const N: usize>() -> [u16; N] {
-    let mut allocator = ALLOCATOR.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut allocator = ALLOCATOR.lock();
     loop {
         let ports = [(); N].map(|()| allocator.next());
         if allocator.skip_in_block(3) {

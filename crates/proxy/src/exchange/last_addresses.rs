@@ -2,9 +2,10 @@
 //! backends and the generation.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use ahash::AHashMap;
+use parking_lot::{Mutex, MutexGuard};
 use portcullis_base::clock::Timestamp;
 use portcullis_snapshot::backends::endpoint_host::EndpointHost;
 use serde::{Deserialize, Serialize};
@@ -137,7 +138,7 @@ impl LastAddresses {
     }
 
     fn table(&self) -> MutexGuard<'_, AHashMap<LookupKey, LastLookup>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

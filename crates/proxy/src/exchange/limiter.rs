@@ -13,10 +13,11 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use http::StatusCode;
+use parking_lot::Mutex;
 use portcullis_base::fair_queue::in_turns;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
@@ -153,7 +154,7 @@ impl Limiter {
             let ahead = nanoseconds(Duration::from_millis(*ahead).saturating_sub(age));
             if let Some(set) = limiter.set_for(*key) {
                 // The client's next request sets the owner.
-                locked(set).advance(*key, NamespaceHash::default(), ahead, 0);
+                set.lock().advance(*key, NamespaceHash::default(), ahead, 0);
             }
         }
         limiter
@@ -165,7 +166,7 @@ impl Limiter {
         let mut clients = Vec::new();
         for set in self.rates.iter().filter_map(OnceLock::get).flatten() {
             clients.extend(
-                locked(set)
+                set.lock()
                     .clients(now)
                     .filter(|(.., ahead)| *ahead >= MIN_SAVED_DELAY),
             );
@@ -246,7 +247,7 @@ impl Limiter {
             counts
                 .iter()
                 .flatten()
-                .filter_map(|count| Some((count, locked(self.set_for(count.key)?))))
+                .filter_map(|count| Some((count, self.set_for(count.key)?.lock())))
         };
 
         // All rates are checked first, so that a rejected request does not consume any of the
@@ -289,7 +290,7 @@ impl Limiter {
         let key = self.keys.hash_one((zone, key));
         let now = self.since_start(now);
 
-        let mut set = locked(self.set_for(key)?);
+        let mut set = self.set_for(key)?.lock();
         let arrival = set.check(key, owner, rate, now).ok()?;
         let early = *arrival - now;
         *arrival = arrival.saturating_add(rate.interval);
@@ -348,7 +349,7 @@ impl Limiter {
     }
 
     fn enter(self: &Arc<Self>, key: u64, most: u32) -> Option<InFlightSlot> {
-        let mut running = locked(self.running(key)?);
+        let mut running = self.running(key)?.lock();
         let count = running.entry(key).or_default();
         if *count >= most {
             return None;
@@ -372,7 +373,7 @@ impl Drop for InFlightSlot {
         let Some(running) = self.limiter.running(self.key) else {
             return;
         };
-        let mut running = locked(running);
+        let mut running = running.lock();
         if let Some(count) = running.get_mut(&self.key) {
             *count -= 1;
             if *count == 0 {
@@ -416,12 +417,6 @@ fn nanoseconds(time: Duration) -> u64 {
 fn shard_for<T>(shards: &[T], key: u64) -> Option<&T> {
     let number = usize::try_from(key >> 32).unwrap_or_default();
     shards.get(number.checked_rem(shards.len())?)
-}
-
-/// Locks `mutex`. A panic cannot leave the counters inconsistent, so a poisoned lock can still be
-/// used.
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
@@ -603,7 +598,7 @@ mod tests {
         let third = admit("192.0.2.1").unwrap();
         assert!(admit("192.0.2.1").is_err());
         drop((third, _second, other));
-        let left = |shards: &[InFlightShard]| shards.iter().map(|s| locked(s).len()).sum::<usize>();
+        let left = |shards: &[InFlightShard]| shards.iter().map(|s| s.lock().len()).sum::<usize>();
         assert_eq!(
             fixture.limiter.running.get().map(|shards| left(shards)),
             Some(0)

@@ -6,12 +6,13 @@
 //! passwords.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::ArcSwap;
 use aws_lc_rs::{hmac, rand};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use parking_lot::Mutex;
 use portcullis_base::text::SecretText;
 use portcullis_snapshot::access::passwords::PasswordHash;
 use tokio::sync::OnceCell;
@@ -121,7 +122,7 @@ impl PasswordCache {
     /// share while they wait. The name is part of the key because unknown users have the same decoy
     /// hash, and would reveal themselves by finishing together.
     pub fn pending_result(&self, entry: PasswordDigest, name: &[u8]) -> Arc<OnceCell<bool>> {
-        let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pending = self.pending.lock();
         let key = (entry, name.to_vec());
         if let Some(result) = pending.get(&key).and_then(Weak::upgrade) {
             return result;

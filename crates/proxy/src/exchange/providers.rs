@@ -5,8 +5,9 @@
 //! valid ones replace them, so a provider outage does not invalidate the tokens that it has issued.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::{Mutex, MutexGuard};
 use portcullis_base::clock::Timestamp;
 use portcullis_base::fair_queue::FairSlots;
 use portcullis_snapshot::access::providers::IdentityProvider;
@@ -226,7 +227,7 @@ impl IdentityProviders {
     }
 
     fn lock(&self) -> MutexGuard<'_, ProviderCache> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock()
     }
 }
 

@@ -6,8 +6,9 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use portcullis_base::clock::Timestamp;
 use portcullis_base::digests::Sha256;
 use tokio::sync::watch;
@@ -93,7 +94,7 @@ impl Renewals {
         size: usize,
         now: Timestamp,
     ) -> (PendingRenewal, Option<watch::Sender<Option<RenewalResult>>>) {
-        let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut table = self.table.lock();
         table.prune(now, self.retention);
 
         let is_usable = |known: &&PendingRenewal| match *known.borrow() {
@@ -132,11 +133,7 @@ impl Renewals {
     }
 
     pub fn has_ended(&self, login: Sha256) -> bool {
-        self.table
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .entries
-            .contains_key(&login)
+        self.table.lock().entries.contains_key(&login)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Builds the response for a file: its media type and validators, and the result of the request's
 //! conditions and ranges (RFC 9110, sections 13 and 14).
 
+use core::fmt::NumBuffer;
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -80,7 +81,7 @@ impl FileResponse {
             response.set(&CONTENT_ENCODING, coding);
         }
         let length: u64 = response.parts.iter().map(Part::length).sum();
-        response.set(&CONTENT_LENGTH, itoa::Buffer::new().format(length));
+        response.set(&CONTENT_LENGTH, length.format_into(&mut NumBuffer::new()));
         response
     }
 
@@ -92,7 +93,10 @@ impl FileResponse {
             parts: vec![Part::File(0..file.len())],
         };
         response.set(&CONTENT_TYPE, &media_type(name));
-        response.set(&CONTENT_LENGTH, itoa::Buffer::new().format(file.len()));
+        response.set(
+            &CONTENT_LENGTH,
+            file.len().format_into(&mut NumBuffer::new()),
+        );
         response
     }
 

@@ -79,7 +79,7 @@ impl Meant {
         let (edits, meant) = settings
             .chain(synonyms)
             .chain(annotations)
-            .map(|(known, meant)| (strsim::damerau_levenshtein(known, name), meant))
+            .map(|(known, meant)| (strsim::osa_distance(known, name), meant))
             .min_by_key(|(edits, _)| *edits)?;
 
         // Harmless annotations have names close to a guard's, such as `auth-tls-verify-depth`.

@@ -4,10 +4,11 @@
 use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use notify::event::{AccessKind, AccessMode, CreateKind, ModifyKind, RenameMode};
 use notify::{ErrorKind, Event, EventKind, RecursiveMode};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::file_group::FileGroup;
@@ -54,7 +55,7 @@ impl Inbox {
     }
 
     pub fn take(&self) -> PendingEvents {
-        std::mem::take(&mut self.touched.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.touched.lock())
     }
 
     /// Records an event's paths that belong to a root, and wakes the directory source.
@@ -78,7 +79,7 @@ impl Inbox {
             Ok(_) | Err(_) => None,
         };
 
-        let mut touched = self.touched.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut touched = self.touched.lock();
         match changes {
             Some(paths) => touched.paths.extend(paths),
             None => touched.lost = true,

@@ -1,5 +1,6 @@
 //! Formats numbers, durations and addresses exactly as `fmt` does, but faster.
 
+use core::fmt::NumBuffer;
 use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
@@ -8,7 +9,7 @@ use std::time::Duration;
 const EXACT: Duration = Duration::from_secs(100_000);
 
 pub fn number(out: &mut Vec<u8>, number: u64) {
-    out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
+    out.extend_from_slice(number.format_into(&mut NumBuffer::new()).as_bytes());
 }
 
 /// Returns the last three digits.

@@ -3,9 +3,10 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::net::IpAddr;
-use std::sync::{Arc, LazyLock, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, LazyLock, OnceLock, Weak};
 
 use aws_lc_rs::digest::{Context, SHA256};
+use parking_lot::Mutex;
 use portcullis_base::clock::Timestamp;
 use portcullis_base::digests::{BundleId, Sha256};
 use portcullis_base::pem;
@@ -83,7 +84,7 @@ impl ClientCa {
             certificates,
             lists.unwrap_or_default(),
         ]);
-        let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = KNOWN.lock();
         if let Some(shared) = known.get(&id).and_then(Weak::upgrade) {
             return shared;
         }

@@ -42,10 +42,6 @@ impl SubjectPattern {
         self.anywhere.as_str()
     }
 
-    pub fn is_for_whole_attributes(&self) -> bool {
-        self.whole.is_some()
-    }
-
     pub fn expressions(&self) -> impl Iterator<Item = &BoundedRegex> {
         [&self.anywhere].into_iter().chain(&self.whole)
     }

@@ -20,7 +20,7 @@ use portcullis_snapshot::routing::gateways::Listener;
 use portcullis_snapshot::routing::hosts::Route;
 use portcullis_snapshot::routing::solvers::Http01Token;
 use portcullis_telemetry::reasons::Reason;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::question::ExplainRequest;
 use crate::api::routes::condition_names;
@@ -33,26 +33,27 @@ const NAMED_PATHS: usize = 10;
 const NAMED_BACKENDS: usize = 16;
 
 /// One line of an explanation.
-#[derive(Serialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct ExplainStep {
-    stage: ExplainStage,
+    pub stage: ExplainStage,
     pub state: StepState,
-    text: String,
-    object: Option<String>,
+    pub text: String,
+    pub object: Option<String>,
     /// The certificate file that `object` stands for.
     #[serde(skip_serializing_if = "Option::is_none")]
-    file: Option<String>,
-    repair: Option<Instructions>,
+    pub file: Option<String>,
+    pub repair: Option<Instructions>,
 }
 
 /// The result of a step, ordered from worst to best.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum StepState {
     Fails,
     Degraded,
     /// The step depends on credentials, which a dry run does not verify.
     Unchecked,
+    #[default]
     Works,
 }
 
@@ -66,8 +67,8 @@ impl From<ServingState> for StepState {
     }
 }
 
-#[derive(Clone, Copy, Serialize)]
-enum ExplainStage {
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub enum ExplainStage {
     #[serde(rename = "TLS")]
     Tls,
     Route,

@@ -13,16 +13,17 @@ use portcullis_certs::revocation::RevocationVerdict;
 use portcullis_compile::report::ReportSubject;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::gateways::{Listener, SiteKey};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::{HostChecks, is_error};
 use crate::monitor::hosts::ServedHost;
 use crate::monitor::problem::{NO_SPARE, ServingProblem, ServingState, date, sentence};
 
 /// The result that a client gets when it connects to a host with TLS.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TlsState {
+    #[default]
     Valid,
     /// The host is meant for plain HTTP.
     Plain,

@@ -9,7 +9,7 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_compile::report::ReportSubject;
 use portcullis_snapshot::routing::gateways::Listener;
 use portcullis_snapshot::tls::presentation::HandshakeClient;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::HostChecks;
 use super::certificates::TlsState;
@@ -18,24 +18,25 @@ use crate::monitor::problem::{date, sentence};
 use crate::monitor::repairs::Mode;
 
 /// The certificate status of one name.
-#[derive(Serialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct NameStatus {
     /// Whether clients get a valid certificate, or the backend terminates TLS.
     pub served: bool,
-    pub state: &'static str,
+    pub state: String,
     pub message: String,
 }
 
 impl NameStatus {
     /// Whether the configuration already requests the name from an issuer that can serve it.
     pub(super) fn depends_on_issuer(&self) -> bool {
-        !matches!(self.state, "no_issuer" | "not_listed" | "impossible")
+        !matches!(&*self.state, "no_issuer" | "not_listed" | "impossible")
     }
 
     fn missing(state: &'static str, message: impl Into<String>) -> Self {
         Self {
             served: false,
-            state,
+            state: state.into(),
             message: message.into(),
         }
     }
@@ -50,7 +51,7 @@ impl HostChecks<'_> {
             let message = "The backend terminates TLS (passthrough).".into();
             return NameStatus {
                 served: true,
-                state: "passthrough",
+                state: "passthrough".into(),
                 message,
             };
         }
@@ -103,7 +104,7 @@ impl HostChecks<'_> {
             },
             _ => NameStatus {
                 served,
-                state,
+                state: state.into(),
                 message,
             },
         }
@@ -124,7 +125,7 @@ impl HostChecks<'_> {
             .iter()
             .find(|found| found.reason == Reason::AwaitingCertificate);
 
-        let message = match (order.as_ref().map(|order| order.state), switch) {
+        let message = match (order.as_ref().map(|order| &*order.state), switch) {
             // The compiler reports when an Ingress host is waiting to switch to its issued
             // certificate.
             (None | Some("issued" | "covered"), Some(switch)) if !listener.is_gateway() => {

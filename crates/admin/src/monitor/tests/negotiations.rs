@@ -14,7 +14,7 @@ fn only_configured_hosts_with_handshakes_use_memory() {
     let mut gateway = steady_gateway();
     let entries_after_a_sample = |gateway: &Gateway| {
         gateway.partial.sample(gateway.now);
-        lock(&gateway.partial.negotiations).by_host.hosts.len()
+        gateway.partial.negotiations.lock().by_host.hosts.len()
     };
     assert_eq!(entries_after_a_sample(&gateway), 0);
 

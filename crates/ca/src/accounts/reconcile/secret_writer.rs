@@ -4,8 +4,9 @@
 //! changes in other namespaces.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use portcullis_base::names::object::ObjectName;
 use time::OffsetDateTime;
 
@@ -123,7 +124,11 @@ impl<'a, S: CaStore> SecretWriter<'a, S> {
 
         // Only successful and refused writes count toward the limit. A lost race does not.
         if written.as_ref().err().is_none_or(StoreError::is_refusal) {
-            *self.counts().entry(name.namespace.clone()).or_default() += 1;
+            *self
+                .counts
+                .lock()
+                .entry(name.namespace.clone())
+                .or_default() += 1;
         }
 
         match written {
@@ -147,7 +152,8 @@ impl<'a, S: CaStore> SecretWriter<'a, S> {
     }
 
     fn has_reached_limit(&self, namespace: &str) -> bool {
-        self.counts()
+        self.counts
+            .lock()
             .get(namespace)
             .is_some_and(|count| *count >= WRITES_PER_NAMESPACE)
     }
@@ -156,9 +162,5 @@ impl<'a, S: CaStore> SecretWriter<'a, S> {
         self.store
             .write_secret(&self.writer.with_roots(secret, self.roots))
             .await
-    }
-
-    fn counts(&self) -> MutexGuard<'_, HashMap<Arc<str>, usize>> {
-        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -5,8 +5,9 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use portcullis_store::manifest::files::{FileListing, MAX_FILE_SIZE};
 
 use super::{StoreError, StoredKind, failed, malformed, read_up_to};
@@ -66,7 +67,7 @@ impl CaManifestReader {
 
     /// Returns the objects of all manifests, with an error if they may be incomplete.
     pub fn read(&self) -> (ManifestObjects, Option<StoreError>) {
-        let mut known = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.cache.lock();
         let mut listing = self.list();
         for _ in 0..MAX_ATTEMPTS {
             let files = read_listed(&listing, &known);

@@ -4,11 +4,11 @@
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use notify::event::{AccessKind, AccessMode, ModifyKind};
 use notify::{Event, EventKind, RecommendedWatcher, RecursiveMode, Watcher};
+use parking_lot::Mutex;
 use portcullis_store::manifest::has_manifest_extension;
 use tokio::sync::watch;
 
@@ -90,7 +90,7 @@ impl DirectoryWatches {
     ) -> Result<ChangeToken, StoreError> {
         self.follow_replaced_folders();
 
-        let mut scanned = self.scanned.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut scanned = self.scanned.lock();
         if scanned
             .as_ref()
             .is_none_or(|scanned| scanned.at.elapsed() >= RESCAN)
@@ -112,7 +112,7 @@ impl DirectoryWatches {
     /// Watches the folders that have been replaced. A watch stays with its original folder, even if
     /// that is deleted or moved aside for a backup.
     fn follow_replaced_folders(&self) {
-        let mut watched = self.watched.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut watched = self.watched.lock();
         let WatchedFolders { watcher, folders } = &mut *watched;
 
         for (path, known) in folders {

@@ -4,9 +4,10 @@
 //! never looks like deletions.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
+use parking_lot::Mutex;
 use portcullis_base::names::object::ObjectName;
 use portcullis_kube::{Api, ApiError, List, Page, Watch, WatchEvent};
 use tokio::sync::watch;
@@ -35,13 +36,14 @@ impl<T: Clone + PartialEq> WatchMirror<T> {
 
     /// Returns all objects, or `None` until the first list is complete.
     pub fn all(&self) -> Option<Vec<T>> {
-        self.items()
+        self.items
+            .lock()
             .as_ref()
             .map(|items| items.values().cloned().collect())
     }
 
     pub fn get(&self, name: &ObjectName) -> Option<T> {
-        self.items().as_ref()?.get(name).cloned()
+        self.items.lock().as_ref()?.get(name).cloned()
     }
 
     /// Returns the error that keeps the watch from opening: a missing permission or resource type.
@@ -50,7 +52,7 @@ impl<T: Clone + PartialEq> WatchMirror<T> {
     }
 
     pub fn is_listed(&self) -> bool {
-        self.items().is_some()
+        self.items.lock().is_some()
     }
 
     /// Makes one of the CA's writes visible before the watch reports it, provided that the mirror
@@ -62,7 +64,7 @@ impl<T: Clone + PartialEq> WatchMirror<T> {
         value: T,
         is_replaced: impl FnOnce(Option<&T>) -> bool,
     ) {
-        if let Some(items) = self.items().as_mut()
+        if let Some(items) = self.items.lock().as_mut()
             && is_replaced(items.get(&name))
         {
             items.insert(name, value);
@@ -72,7 +74,7 @@ impl<T: Clone + PartialEq> WatchMirror<T> {
 
     /// Stores an object, which counts as a change only if the value differs.
     fn put(&self, name: ObjectName, value: T) {
-        if let Some(items) = self.items().as_mut() {
+        if let Some(items) = self.items.lock().as_mut() {
             let before = items.insert(name.clone(), value);
             if before.is_some() && before.as_ref() == items.get(&name) {
                 return;
@@ -84,7 +86,8 @@ impl<T: Clone + PartialEq> WatchMirror<T> {
     /// Removes an object, which counts as a change only if it existed.
     fn forget(&self, name: &ObjectName) {
         if self
-            .items()
+            .items
+            .lock()
             .as_ref()
             .is_some_and(|items| items.contains_key(name))
         {
@@ -93,24 +96,20 @@ impl<T: Clone + PartialEq> WatchMirror<T> {
     }
 
     pub fn remove(&self, name: &ObjectName) {
-        if let Some(items) = self.items().as_mut() {
+        if let Some(items) = self.items.lock().as_mut() {
             items.remove(name);
         }
         self.changes.send_modify(|count| *count += 1);
     }
 
     fn replace(&self, new: Items<T>) {
-        let mut items = self.items();
+        let mut items = self.items.lock();
         let is_same = items.as_ref() == Some(&new);
         *items = Some(new);
         drop(items);
         if !is_same {
             self.changes.send_modify(|count| *count += 1);
         }
-    }
-
-    fn items(&self) -> MutexGuard<'_, Option<Items<T>>> {
-        self.items.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Applies one event. The pages of a list collect in `listed` until the list is complete.

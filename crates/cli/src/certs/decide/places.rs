@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context, bail};
 use http::Method;
-use portcullis_admin::{RenewalRequest, RequestPlace};
+use portcullis_admin::api::renewal::{RenewalRequest, RequestPlace};
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::state_files;
 use portcullis_kube::Collection;

@@ -1,6 +1,7 @@
 //! Writes responses to HTTP/1 clients (RFC 9112). The gateway sets the framing headers itself, and
 //! sends the head and the first data with one system call.
 
+use core::fmt::NumBuffer;
 use std::cell::Cell;
 use std::error::Error;
 use std::future::poll_fn;
@@ -178,7 +179,7 @@ fn encode_head<B>(response: &Response<B>, framing: OutboundFraming, is_head: boo
         OutboundFraming::Length(length) => write_field(
             &mut out,
             "content-length",
-            itoa::Buffer::new().format(length).as_bytes(),
+            length.format_into(&mut NumBuffer::new()).as_bytes(),
         ),
         OutboundFraming::Chunked => write_field(&mut out, "transfer-encoding", b"chunked"),
         OutboundFraming::None | OutboundFraming::Close => {}

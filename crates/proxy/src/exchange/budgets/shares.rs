@@ -6,9 +6,10 @@
 
 use std::cell::RefCell;
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use ahash::AHashMap;
+use parking_lot::{Mutex, MutexGuard};
 
 const HELD_PER_FREE: usize = 4;
 
@@ -86,7 +87,7 @@ impl NamespacePool {
 impl PoolAccounts {
     fn lock_process(&self) -> Option<MutexGuard<'_, PoolUsage>> {
         let process = self.process.as_ref()?;
-        Some(process.lock().unwrap_or_else(PoisonError::into_inner))
+        Some(process.lock())
     }
 }
 

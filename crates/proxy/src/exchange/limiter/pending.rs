@@ -2,12 +2,13 @@
 
 use std::mem;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use ahash::AHashMap;
 use aws_lc_rs::digest::{Context, SHA256};
+use parking_lot::{Mutex, MutexGuard};
 use portcullis_snapshot::access::limits::{Rate, RateLimit};
 
 use super::LimitedObject;
@@ -148,7 +149,7 @@ impl PendingUsage {
     pub fn take(&self) -> UsageBatch {
         let mut batch = UsageBatch::default();
         for shard in &self.shards {
-            let shard = mem::take(&mut *shard.lock().unwrap_or_else(PoisonError::into_inner));
+            let shard = mem::take(&mut *shard.lock());
             batch.overflow += shard.overflow;
             for (namespace, clients) in shard.namespaces {
                 batch
@@ -162,9 +163,7 @@ impl PendingUsage {
     }
 
     fn shard(&self, ClientDigest([first, ..]): ClientDigest) -> MutexGuard<'_, UsageShard> {
-        self.shards[usize::from(first) % SHARDS]
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.shards[usize::from(first) % SHARDS].lock()
     }
 }
 

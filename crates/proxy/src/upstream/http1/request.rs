@@ -1,5 +1,7 @@
 //! Encodes request heads. Framing headers are always generated, never copied from the request.
 
+use core::fmt::NumBuffer;
+
 use http::{Method, Uri, Version};
 use http_body::Body;
 use portcullis_base::fields::{Fields, Known, KnownSet};
@@ -127,7 +129,7 @@ fn write_framing(head: &OutgoingHead<'_>, framing: RequestFraming, out: &mut Vec
             write_field(
                 out,
                 "content-length",
-                itoa::Buffer::new().format(length).as_bytes(),
+                length.format_into(&mut NumBuffer::new()).as_bytes(),
             );
         }
         RequestFraming::Chunked => out.extend_from_slice(b"transfer-encoding: chunked\r\n"),

@@ -1,5 +1,7 @@
 //! Encodes request heads for HTTP/2 (RFC 9113, section 8.3.1).
 
+use core::fmt::NumBuffer;
+
 use http::uri::Scheme;
 use http::{Method, Version};
 use http_body::Body;
@@ -96,9 +98,9 @@ impl<'a> Http2Request<'a> {
             encoder.field(name.as_name(), value.as_value(), output);
         }
 
-        let mut digits = itoa::Buffer::new();
+        let mut digits = NumBuffer::new();
         if let Some(length) = self.length
-            && let Some(length) = FieldValue::new(digits.format(length).as_bytes())
+            && let Some(length) = FieldValue::new(length.format_into(&mut digits).as_bytes())
         {
             encoder.field(Known::ContentLength.as_name(), length, output);
         }

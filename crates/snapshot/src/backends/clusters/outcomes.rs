@@ -1,7 +1,6 @@
 //! Records the outcomes of attempts, and limits how many endpoints of a backend are ejected.
 
-use std::sync::{Mutex, PoisonError};
-
+use parking_lot::Mutex;
 use portcullis_base::clock;
 
 use super::Cluster;
@@ -84,7 +83,7 @@ impl Cluster {
         }
 
         // Another worker may eject a peer at the same time, so the limit is checked again.
-        let _step = EJECTING.lock().unwrap_or_else(PoisonError::into_inner);
+        let _step = EJECTING.lock();
         let is_ejected = self.may_eject() && suspect.eject(now, clock::now());
         if is_ejected {
             self.failures.add_one();

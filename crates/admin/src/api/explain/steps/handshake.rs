@@ -228,7 +228,7 @@ impl Steps<'_> {
         let status = self.checks.name_status(name, self.listener);
         let why = match self.checks.order_status(name, self.listener) {
             // The step already describes these states.
-            _ if matches!(status.state, "issued" | "unusable") => return,
+            _ if matches!(&*status.state, "issued" | "unusable") => return,
             None if status.served => return,
             Some(order) => order.message,
             None => status.message,

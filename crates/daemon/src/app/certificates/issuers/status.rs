@@ -1,8 +1,9 @@
 //! Reports the issuers' state: as diagnostics, and per name to the admin port.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use portcullis_admin::issuance::{IssuanceCounts, IssuanceProgress, IssuanceView};
 use portcullis_base::clock::{Timestamp, now};
 use portcullis_base::diagnostics::{Diagnostic, Effect, Reason, Repair, Severity};
@@ -35,21 +36,15 @@ pub(crate) struct IssuerStatus {
 impl IssuerStatus {
     pub(super) fn set(&self, host: &HostPattern, progress: Option<IssuanceProgress>) {
         match progress {
-            Some(progress) => self.requested().insert(host.clone(), progress),
-            None => self.requested().remove(host),
+            Some(progress) => self.requested.lock().insert(host.clone(), progress),
+            None => self.requested.lock().remove(host),
         };
-    }
-
-    fn requested(&self) -> MutexGuard<'_, BTreeMap<HostPattern, IssuanceProgress>> {
-        self.requested
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl IssuanceView for IssuerStatus {
     fn progress(&self, name: &HostPattern) -> Option<IssuanceProgress> {
-        self.requested().get(name).cloned()
+        self.requested.lock().get(name).cloned()
     }
 
     /// Combines a customer domain's order with the last answer from `acme-ask-url`. A running order
@@ -92,7 +87,7 @@ impl IssuanceView for IssuerStatus {
     fn counts(&self) -> IssuanceCounts {
         // The series that the alert uses must exist from the start.
         let mut names = BTreeMap::from(["failed", "limited", "impossible"].map(|state| (state, 0)));
-        for progress in self.requested().values() {
+        for progress in self.requested.lock().values() {
             *names.entry(progress.state()).or_default() += 1;
         }
         IssuanceCounts {

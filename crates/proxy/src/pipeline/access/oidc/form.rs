@@ -1,7 +1,8 @@
 //! `application/x-www-form-urlencoded`, in queries and bodies (RFC 6749, appendix B).
 
 use http::HeaderValue;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use url::form_urlencoded;
 
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
@@ -9,16 +10,16 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'_')
     .remove(b'~');
 
+/// Escapes a part of Basic credentials. A form would also escape `~`, which is common in client
+/// secrets, and some providers do not decode credentials.
 pub fn escaped(text: &str) -> String {
     utf8_percent_encode(text, ESCAPED).to_string()
 }
 
 pub fn encode(parameters: &[(&str, &str)]) -> String {
-    parameters
-        .iter()
-        .map(|(name, value)| format!("{name}={}", escaped(value)))
-        .collect::<Vec<_>>()
-        .join("&")
+    form_urlencoded::Serializer::new(String::new())
+        .extend_pairs(parameters)
+        .finish()
 }
 
 /// Appends `parameters` to `endpoint`, which keeps its own query (RFC 6749, section 3.1).
@@ -27,18 +28,14 @@ pub fn url(endpoint: &str, parameters: &[(&str, &str)]) -> Option<HeaderValue> {
     HeaderValue::from_bytes(format!("{endpoint}{separator}{}", encode(parameters)).as_bytes()).ok()
 }
 
-/// Returns a parameter's value. A repeated or non-UTF-8 parameter is empty, which no check accepts.
+/// Returns a parameter's value. A repeated parameter is empty, which no check accepts.
 pub fn parameter(query: &str, name: &str) -> Option<String> {
-    let mut values = query
-        .split('&')
-        .filter_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
-    let value = values.next()?.replace('+', " ");
-    if values.next().is_some() {
+    let mut pairs = form_urlencoded::parse(query.as_bytes()).filter(|(key, _)| key == name);
+    let (_, value) = pairs.next()?;
+    if pairs.next().is_some() {
         return Some(String::new());
     }
-
-    let value = percent_decode_str(&value).decode_utf8();
-    Some(value.unwrap_or_default().into_owned())
+    Some(value.into_owned())
 }
 
 #[cfg(test)]
@@ -49,10 +46,10 @@ mod tests {
 
     #[test]
     fn ambiguous_parameters_are_empty() {
-        let value = |name| parameter("a=1&ab=x+y%2B&a=1&c=%ff", name);
+        let value = |name| parameter("a=1&ab=x+y%2B&%61=1", name);
         assert_eq!(
-            ["a", "ab", "b", "c"].map(value),
-            [Some(""), Some("x y+"), None, Some("")].map(|it| it.map(String::from))
+            ["a", "ab", "b"].map(value),
+            [Some(""), Some("x y+"), None].map(|it| it.map(String::from))
         );
     }
 
