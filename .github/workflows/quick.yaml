@@ -38,11 +38,18 @@ jobs:
       - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
         with:
           init-shell: none
+      # Only these programs go on the PATH, because the environment also has an OpenSSL that would hide the system's.
+      - name: Install Python, Java and Node.js
+        run: |
+          micromamba create -qy -p "$RUNNER_TEMP/languages" -c conda-forge python=3.15 openjdk=25 nodejs=26
+          mkdir "$RUNNER_TEMP/bin"
+          ln -s "$RUNNER_TEMP"/languages/bin/{python3,java,javac,node,npm} "$RUNNER_TEMP/bin"
+          echo "$RUNNER_TEMP/bin" >>"$GITHUB_PATH"
       # Only an exact key is restored, because Cargo never removes the builds of old dependencies.
       - uses: actions/cache/restore@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
         id: cache
         with:
-          key: quick-${{ env.RUSTUP_TOOLCHAIN }}-${{ hashFiles('Cargo.*', '.ci/run') }}
+          key: quick-${{ env.RUSTUP_TOOLCHAIN }}-${{ hashFiles('Cargo.*', '.ci/run', '.python-version') }}
           path: |
             ~/.cache/portcullis
             ~/.cargo/registry
