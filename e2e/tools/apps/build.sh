@@ -6,12 +6,16 @@ cd "$(dirname "$0")"
 source ../cache.sh
 
 from_conda_forge_and_pypi() {
-  micromamba create -qy -p "$1/prefix" -c conda-forge python=3.12 pip postgresql=18 seaweedfs=4.18 uwsgi=2.0.31
+  micromamba create -qy -p "$1/prefix" -c conda-forge python=3.15 pip postgresql=18 seaweedfs=4.18
   "$1/prefix/bin/python" -m pip install --quiet --disable-pip-version-check --root-user-action ignore \
     --only-binary :all: -r requirements.txt
-  for program in gunicorn initdb postgres psql python uwsgi weed wsgidav; do
+  for program in gunicorn initdb postgres psql python weed wsgidav; do
     ln -s "$1/prefix/bin/$program" "$1/bin"
   done
+
+  # uWSGI embeds Python, and conda-forge has no build for a later one. It runs only e2e/apps/website.py.
+  micromamba create -qy -p "$1/uwsgi-prefix" -c conda-forge python=3.13 uwsgi=2.0.31
+  ln -s "$1/uwsgi-prefix/bin/uwsgi" "$1/bin"
 }
 
 from_debian() {
