@@ -7,7 +7,7 @@ source ../cache.sh
 
 download() {
   python3 -m venv "$1"
-  "$1/bin/pip" install --quiet --disable-pip-version-check 'dns-lexicon~=3.25.2'
+  "$1/bin/pip" install --quiet --disable-pip-version-check 'dns-lexicon~=3.28.0'
   ln -s bin/lexicon "$1/lexicon"
 }
 tool lexicon "$(cat build.sh; python3 --version)" download
