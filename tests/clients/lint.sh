@@ -15,12 +15,12 @@ unformatted=$(gofmt -l go ../../bench/{distance,instructions,soak} ../../e2e/gat
 
 python3 -m venv "$tools/python"
 "$tools/python/bin/pip" install --quiet --disable-pip-version-check -r python/requirements.txt -r python/lint-requirements.txt
-"$tools/python/bin/ruff" check --no-cache --line-length 120 python ../../e2e/gatewayapi
+"$tools/python/bin/ruff" check --no-cache --line-length 120 --target-version py315 python ../../e2e/gatewayapi
 "$tools/python/bin/ruff" format --no-cache --line-length 120 --check python ../../e2e/gatewayapi
 "$tools/python/bin/mypy" --strict --cache-dir "$tools/mypy" python/*.py ../../e2e/gatewayapi/*.py
 
 npm install --prefix "$tools" --no-save --silent --no-audit --no-fund typescript@7.1.2 @types/node@26.6.13
-"$tools/node_modules/.bin/tsc" --noEmit --allowJs --checkJs --strict --target es2022 --module nodenext \
-  --lib es2022,dom,dom.iterable,dom.asynciterable --typeRoots "$tools/node_modules/@types" --types node js/*.js js/node.mjs
+"$tools/node_modules/.bin/tsc" --noEmit --allowJs --checkJs --strict --target esnext --module nodenext \
+  --lib esnext,dom,dom.iterable,dom.asynciterable --typeRoots "$tools/node_modules/@types" --types node js/*.js js/node.mjs
 
 javac --release 25 -Xlint:all -Werror -d "$tools/java" java/Client.java
