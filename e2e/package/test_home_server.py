@@ -9,7 +9,13 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from machine import INSTALL, MANUAL, SETTINGS, InstalledPackage, attempt, eventually, follow_manual, run
-from test_certbot import LEAF, get_certificate_with_another_server, serves_newest_certificate, start_pebble, wait_for_port
+from test_certbot import (
+    LEAF,
+    get_certificate_with_another_server,
+    serves_newest_certificate,
+    start_pebble,
+    wait_for_port,
+)
 from traffic import HOST
 
 HOME = Path("/srv/home")
@@ -131,7 +137,10 @@ class HomeServer(InstalledPackage):
         (SITES / "private.yaml").write_text(DRAFTS)
         (HOME / "public/index.html").write_text("blog 2")
         self.assertIn("403", answer)
-        eventually("the deployment", lambda: "private.yaml" in attempt("curl -s 127.0.0.1:10254/api/v1/hosts/blog.localhost").stdout)
+        eventually(
+            "the deployment",
+            lambda: "private.yaml" in attempt("curl -s 127.0.0.1:10254/api/v1/hosts/blog.localhost").stdout,
+        )
         self.assertTrue(Visit("https://blog.localhost/", 200, "blog 2").is_right())
         self.assert_table("the deployment")
 
@@ -158,6 +167,8 @@ class HomeServer(InstalledPackage):
     def test_a_folder_that_the_service_cannot_read_is_a_problem(self) -> None:
         self.addCleanup(run, "rm -r /home/www")
         run("install -d /home/www")
-        Path("/etc/portcullis/manifests/www.yaml").write_text("kind: Sites\nsites:\n  www.localhost: { files: /home/www }\n")
+        Path("/etc/portcullis/manifests/www.yaml").write_text(
+            "kind: Sites\nsites:\n  www.localhost: { files: /home/www }\n"
+        )
 
         eventually("the problem", lambda: "use /srv or /var/www" in attempt("portcullis problems --output json").stdout)
