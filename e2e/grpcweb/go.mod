@@ -2,6 +2,7 @@ module portcullis.dev/e2e/grpcweb
 
 go 1.27.0
 
+// The libraries stay at the versions that the suite requires. With the latest ones, it rejects its own test cases.
 tool (
 	connectrpc.com/conformance/cmd/connectconformance
 	connectrpc.com/conformance/cmd/grpcserver
