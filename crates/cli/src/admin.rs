@@ -25,7 +25,6 @@ use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 
-use super::output::EscapedText;
 use super::own_container;
 use super::table::TableLayout;
 

@@ -232,7 +232,7 @@ subjects:
 }
 
 fn object_name(object: &NameJson) -> ObjectName {
-    ObjectName::new(&object.namespace, &object.name)
+    ObjectName::new(object.namespace.as_str(), object.name.as_str())
 }
 
 fn parse_account(text: &str) -> Result<ObjectName, &'static str> {

@@ -30,8 +30,8 @@ fn start() -> SocketAddr {
         .unwrap()
         .snapshot;
     let pending = vec![PendingRestart {
-        key: "http-port",
-        reason: "listeners are opened before workers start",
+        key: "http-port".into(),
+        reason: "listeners are opened before workers start".into(),
     }];
     let view = View {
         ready: true,

@@ -4,7 +4,7 @@ mod backends;
 mod causes;
 pub mod certificates;
 pub mod clock;
-mod issuance;
+pub mod issuance;
 mod limits;
 pub mod lost_successes;
 mod names;

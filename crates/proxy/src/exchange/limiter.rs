@@ -325,7 +325,7 @@ impl Limiter {
     pub fn merge(&self, namespace: &str, digest: ClientDigest, ahead: Duration, now: Instant) {
         let key = self.keys.hash_one(digest);
         let now = self.since_start(now);
-        let Some(mut set) = self.set_for(key).map(locked) else {
+        let Some(mut set) = self.set_for(key).map(Mutex::lock) else {
             return;
         };
 

@@ -1,8 +1,10 @@
 //! The pools that all workers draw from. Dividing them in advance would leave each worker of a
 //! large machine too little for one request (ADR 45). A plain request touches none of them.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
-use std::sync::{Arc, Mutex};
+
+use parking_lot::Mutex;
 
 use portcullis_net::files::{FileLimit, WorkerFiles};
 
