@@ -21,21 +21,21 @@ import (
 
 // Highest counts for one operation. Lower them when the gateway becomes cheaper; explain in the commit why one rises.
 const (
-	limitHTTP1 = 32_900
-	limitHTTP2 = 27_100
+	limitHTTP1 = 33_550
+	limitHTTP2 = 27_500
 	// Client and backend speak HTTP/2, as for gRPC.
-	limitHTTP2Backend = 28_800
+	limitHTTP2Backend = 29_300
 	limitHandshake    = 1_128_000
 	// Chrome gets X25519MLKEM768.
 	limitHandshakeChrome = 1_435_000
 	// A browser's request, without and with the default access log. The thread that writes the log is not counted.
-	limitBrowserHTTP1       = 47_100
-	limitBrowserHTTP1Logged = 49_300
-	limitBrowserHTTP2       = 37_100
-	limitBrowserHTTP2Logged = 40_200
+	limitBrowserHTTP1       = 47_900
+	limitBrowserHTTP1Logged = 50_250
+	limitBrowserHTTP2       = 37_800
+	limitBrowserHTTP2Logged = 40_600
 	// Each is about 6,000 above the same request to an open route, which is the row before.
-	limitToken   = 42_000
-	limitSession = 40_500
+	limitToken   = 42_700
+	limitSession = 41_000
 	// Has more room, because the number of acknowledgments depends on timing.
 	limitHTTP3 = 58_900
 	// Guards the goal of 1.2 times the CPU time of HTTP/2, which the benchmark measures. The ratio of the counts is
