@@ -150,33 +150,31 @@ fn manifests_and_certificates_are_escaped() {
 
 #[test]
 fn responses_of_servers_are_escaped() {
-    let body = json!({
-        "not_ready_because": RAW,
-        "hosts": [{"host": RAW}],
-        "steps": [{"text": RAW}],
-        "certificates": [{"names": [RAW]}],
-    });
-    let (body, folder) = (body.to_string(), tempfile::tempdir().unwrap());
-    let server = |status| {
-        Backend::answering(
-            format!(
-                "HTTP/1.1 {status} X\r\nContent-Length: {}\r\n\r\n{body}",
-                body.len()
-            ),
-            After::Close,
-        )
-    };
-    for server in [server(200), server(500)] {
-        for command in [
-            "problems",
-            "hosts",
-            "handshakes",
-            "handshakes a",
-            "status",
-            "certs",
+    let hosts = json!({"hosts": [{"host": RAW}]});
+    let unready = json!({"not_ready_because": RAW});
+    let folder = tempfile::tempdir().unwrap();
+    for (command, body) in [
+        ("problems", &unready),
+        ("problems --output json", &unready),
+        ("status", &unready),
+        ("hosts", &hosts),
+        ("handshakes", &hosts),
+        ("handshakes a", &hosts),
+        ("certs", &json!({"certificates": [{"names": [RAW]}]})),
+        (
             "explain a.test",
-            "problems --output json",
-        ] {
+            &json!({"steps": [{"stage": "Route", "state": "works", "text": RAW}]}),
+        ),
+        // The error of the decoder quotes this.
+        ("hosts", &json!({"hosts": [{"state": RAW}]})),
+    ] {
+        let body = body.to_string();
+        for status in [200, 500] {
+            let head = format!(
+                "HTTP/1.1 {status} X\r\nContent-Length: {}\r\n\r\n",
+                body.len()
+            );
+            let server = Backend::answering(head + &body, After::Close);
             run(
                 folder.path(),
                 &format!("{command} --admin {}", server.address()),

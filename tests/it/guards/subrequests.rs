@@ -213,7 +213,7 @@ fn the_rules_of_the_target_apply() {
         (
             "moved",
             &[("permanent-redirect", "https://elsewhere.test/")],
-            [500, 500],
+            [301, 301],
         ),
     ];
     let rules = targets.map(|(name, annotations, _)| {

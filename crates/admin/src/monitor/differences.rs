@@ -13,8 +13,8 @@ use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey, ClusterMap};
 use portcullis_snapshot::routing::hosts::{RouteAction, RoutePolicy};
 
 use super::changes::{ChangeKind, RecentChange};
-use super::health_report::{HealthReport, HostVerdict, secret_of};
-use super::hosts::{ServedRoute, describe_backend, positions};
+use super::health_report::{HealthReport, HostVerdict};
+use super::hosts::{ServedRoute, describe_backend, positions, secret_of};
 use super::problem::{ServingState, date, plural};
 use super::relays::RelayedPort;
 use super::rotations::similarity;

@@ -17,11 +17,11 @@ use smallvec::SmallVec;
 
 use super::affected::Affected;
 use super::checks::certificates::TlsState;
-use super::checks::lost_successes::{RiskyChange, servers_of};
+use super::checks::lost_successes::{PreviousCheck, RiskyChange, servers_of};
 use super::checks::{HostChecks, NO_RESPONSE};
 use super::configuration::Configuration;
 use super::history::TrafficHistory;
-use super::hosts::{ServedHost, ServedRoute, intended_hosts};
+use super::hosts::{ServedHost, ServedRoute, intended_hosts, secret_of};
 use super::problem::{ServingProblem, ServingState};
 use super::relays::{RelayedPort, relays};
 use super::rotations::{Rotations, id};
@@ -320,10 +320,6 @@ impl HealthReport {
 }
 
 /// Returns the certificate's Secret, or `None` for the generated default certificate.
-pub(super) fn secret_of(certificate: &ServedCertificate) -> Option<ObjectRef> {
-    Some(ObjectRef::new(Kind::Secret, certificate.secret.as_ref()?))
-}
-
 fn ids(certificates: &[Arc<ServedCertificate>]) -> impl Iterator<Item = CertificateId> {
     certificates.iter().map(|certificate| id(certificate))
 }
@@ -354,7 +350,16 @@ fn evaluate_host(
 
     // A host without traffic has no successes to lose.
     let servers = servers_of(&host, &checks.configuration.snapshot);
-    let change = previous.and_then(|it| RiskyChange::last(it, &host, &presented, servers, now));
+    let previous_check = previous.map(|verdict| PreviousCheck {
+        host: &verdict.host,
+        presented: &verdict.presented,
+        servers: verdict.servers,
+        change: verdict.change.as_ref(),
+        problems: &verdict.problems,
+    });
+    let change = previous_check
+        .as_ref()
+        .and_then(|it| RiskyChange::last(it, &host, &presented, servers, now));
     let change = change.filter(|_| {
         history.of(&host.pattern).is_some()
             || history.since_last_sample(&host) != TrafficSample::default()
@@ -362,7 +367,7 @@ fn evaluate_host(
     let is_explained = |it: &ServingProblem| {
         it.state == ServingState::Fails || it.reason == Reason::CertificateRejected
     };
-    if let (Some(change), Some(previous)) = (&change, previous)
+    if let (Some(change), Some(previous)) = (&change, &previous_check)
         && !problems.iter().any(is_explained)
         && let Some(lost) = checks.check_lost_successes(&host, change, previous, history)
     {

@@ -10,6 +10,7 @@ use ahash::HashMap;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Short};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
+use portcullis_certs::map::ServedCertificate;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::backends::clusters::{ClusterKey, ClusterMap};
 use portcullis_snapshot::mesh::edge::BackendLink;
@@ -87,6 +88,10 @@ pub enum BackendShare {
     Canary,
     /// One of several weighted backends, with its position among them.
     Weighted(usize),
+}
+
+pub(super) fn secret_of(certificate: &ServedCertificate) -> Option<ObjectRef> {
+    Some(ObjectRef::new(Kind::Secret, certificate.secret.as_ref()?))
 }
 
 /// A backend gets `weight` of `total_weight` requests.

@@ -47,7 +47,15 @@ pub fn parse(words: &[String]) -> Result<Vec<SiteSpec>, String> {
 
 fn parse_target(text: &str) -> Result<SiteTarget, String> {
     if !SiteTarget::is_folder_name(text) {
-        return SiteTarget::parse(text);
+        return SiteTarget::parse(text).map_err(|error| {
+            if Path::new(text).is_dir() {
+                return format!(
+                    "to serve the folder {}, put ./ in front of it",
+                    quoted(text)
+                );
+            }
+            error
+        });
     }
     if !Path::new(text).is_dir() {
         return Err(format!(

@@ -33,6 +33,7 @@ pub mod predecessors;
 mod preview;
 pub mod renewal_warnings;
 mod repairs;
+mod retention;
 mod rollback;
 mod served;
 mod skipped;

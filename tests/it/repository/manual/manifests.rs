@@ -8,9 +8,10 @@ use super::markdown::{Page, code_blocks};
 use crate::fixtures::launcher::portcullis;
 
 /// An example can rely on objects and settings that its page shows elsewhere.
-const OF_CONTEXT: [&str; 7] = [
+const OF_CONTEXT: [&str; 8] = [
     "BackendNotFound",
     "CanaryWithoutMain",
+    "FolderUnusable",
     "NoEndpoints",
     "ParentNotServed",
     "PassthroughDisabled",

@@ -5,7 +5,7 @@ use std::fs;
 use super::markdown::Page;
 
 /// Each entry has a table row, the file with its version, and the text before that version.
-const PINS: [(&str, &str, &str); 17] = [
+const PINS: [(&str, &str, &str); 19] = [
     (
         "Kubernetes",
         "e2e/tools/controlplane/build.sh",
@@ -54,6 +54,8 @@ const PINS: [(&str, &str, &str); 17] = [
         "tests/clients/python/requirements.txt",
         "aioquic==",
     ),
+    ("Node.js", "tests/page/package.json", "\"node\": "),
+    ("Java", "tests/clients/lint.sh", "javac --release "),
     ("go-spiffe", "tests/clients/go/go.mod", "go-spiffe/v2 v"),
 ];
 

@@ -15,9 +15,8 @@ use portcullis_snapshot::tls::client_auth::ClientAuth;
 use portcullis_telemetry::reasons::{HostErrorCause, Reason as Refusal};
 
 use super::HostChecks;
-use crate::monitor::health_report::{HostVerdict, secret_of};
 use crate::monitor::history::TrafficHistory;
-use crate::monitor::hosts::{ServedHost, ServedRoute};
+use crate::monitor::hosts::{ServedHost, ServedRoute, secret_of};
 use crate::monitor::problem::{ServingProblem, ServingState, date};
 use crate::monitor::rotations::id;
 use crate::monitor::series::{SAMPLES, STEP, TrafficSample};
@@ -43,10 +42,19 @@ enum Changed {
     Backends,
 }
 
+/// What the last check of a host found.
+pub struct PreviousCheck<'a> {
+    pub host: &'a ServedHost,
+    pub presented: &'a [Arc<ServedCertificate>],
+    pub servers: u64,
+    pub change: Option<&'a Arc<RiskyChange>>,
+    pub problems: &'a [Arc<ServingProblem>],
+}
+
 impl RiskyChange {
     /// Returns the new change of a host, or the earlier one while that is watched.
     pub fn last(
-        previous: &HostVerdict,
+        previous: &PreviousCheck<'_>,
         host: &ServedHost,
         presented: &[Arc<ServedCertificate>],
         servers: u64,
@@ -54,14 +62,14 @@ impl RiskyChange {
     ) -> Option<Arc<Self>> {
         let is_new =
             |new: &&Arc<ServedCertificate>| previous.presented.iter().all(|old| id(old) != id(new));
-        let (kind, object) = if has_other_client_cas(&previous.host, host) {
+        let (kind, object) = if has_other_client_cas(previous.host, host) {
             (
                 Changed::ClientCas,
                 host.routes.first().map(ServedRoute::owner),
             )
         } else if let Some(new) = presented.iter().find(is_new) {
             (Changed::Certificate(new.clone()), secret_of(new))
-        } else if servers != previous.servers && has_same_rules(&previous.host, host) {
+        } else if servers != previous.servers && has_same_rules(previous.host, host) {
             (
                 Changed::Backends,
                 host.routes.first().map(ServedRoute::owner),
@@ -71,9 +79,9 @@ impl RiskyChange {
             let routes = |host: &ServedHost| {
                 Vec::from_iter(host.routes.iter().map(|it| Arc::as_ptr(&it.route)))
             };
-            let change = previous.change.clone()?;
+            let change = previous.change?.clone();
             let is_superseded =
-                matches!(change.kind, Changed::Backends) && routes(&previous.host) != routes(host);
+                matches!(change.kind, Changed::Backends) && routes(previous.host) != routes(host);
             let is_watched = now < change.at + WATCH || reported(previous).is_some();
             return (is_watched && !is_superseded).then_some(change);
         };
@@ -116,8 +124,8 @@ fn has_same_rules(old: &ServedHost, new: &ServedHost) -> bool {
     old.routes.len() == new.routes.len() && old.routes.iter().zip(&new.routes).all(is_same)
 }
 
-fn reported(verdict: &HostVerdict) -> Option<&Arc<ServingProblem>> {
-    verdict
+fn reported<'a>(previous: &PreviousCheck<'a>) -> Option<&'a Arc<ServingProblem>> {
+    previous
         .problems
         .iter()
         .find(|problem| problem.reason == Reason::SuccessesLost)
@@ -128,7 +136,7 @@ impl HostChecks<'_> {
         &self,
         host: &ServedHost,
         change: &RiskyChange,
-        previous: &HostVerdict,
+        previous: &PreviousCheck<'_>,
         history: &TrafficHistory,
     ) -> Option<ServingProblem> {
         let series = history.of(&host.pattern);

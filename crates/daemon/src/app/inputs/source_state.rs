@@ -12,6 +12,8 @@ use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, Effect, Reason, Repair, Severity};
 use portcullis_sources::{Batch, FolderRefusal, SourceHealth, WatchState};
 
+const MAX_LISTED_ERRORS: usize = 20;
+
 pub(crate) struct SourceState {
     /// Watches by name.
     watches: BTreeMap<Arc<str>, WatchState>,
@@ -71,18 +73,18 @@ impl SourceState {
     /// # Errors
     /// The folders are refused, and no earlier configuration can serve instead.
     pub fn ensure_servable(&self) -> anyhow::Result<()> {
-        // The errors themselves have been logged.
-        if self.refusal().is_some_and(|it| !it.has_accepted) {
-            let place = self
-                .refused_edits()
+        let Some(refusal) = self.refusal().filter(|it| !it.has_accepted) else {
+            return Ok(());
+        };
+        let errors = refusal.errors.iter().take(MAX_LISTED_ERRORS);
+        let lines: String = errors.map(|error| format!("\n  {error}")).collect();
+        bail!(
+            "the manifests have errors, and no accepted version is stored: correct {}, and run \
+             portcullis check{lines}",
+            self.refused_edits()
                 .map(|it| it.place())
-                .unwrap_or_default();
-            bail!(
-                "the manifests have errors, and no accepted version is stored: correct {place}, and \
-                 run portcullis check"
-            );
-        }
-        Ok(())
+                .unwrap_or_default()
+        )
     }
 
     fn refused_edits(&self) -> Option<RefusedEdits> {
