@@ -34,7 +34,6 @@ const MISTAKES: &[(&str, &str)] = &[
     ("proxy a.test 3000 --strip-prefix", "no host has a path"),
     ("proxy a.test localhost", "the port is missing"),
     ("proxy a.test ./missing", "is not a folder"),
-    ("proxy a.test site", "put ./ in front of it"),
     ("proxy myapp 3000", "such as app.localhost"),
     (
         "proxy a.test b.test 3000",

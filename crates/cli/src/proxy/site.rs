@@ -47,15 +47,7 @@ pub fn parse(words: &[String]) -> Result<Vec<SiteSpec>, String> {
 
 fn parse_target(text: &str) -> Result<SiteTarget, String> {
     if !SiteTarget::is_folder_name(text) {
-        return SiteTarget::parse(text).map_err(|error| {
-            if Path::new(text).is_dir() {
-                return format!(
-                    "to serve the folder {}, put ./ in front of it",
-                    quoted(text)
-                );
-            }
-            error
-        });
+        return SiteTarget::parse(text);
     }
     if !Path::new(text).is_dir() {
         return Err(format!(

@@ -8,7 +8,7 @@ use super::markdown::{Page, code_blocks};
 use crate::fixtures::launcher::portcullis;
 
 /// An example can rely on objects and settings that its page shows elsewhere.
-const OF_CONTEXT: [&str; 8] = [
+const OF_CONTEXT: [&str; 9] = [
     "BackendNotFound",
     "CanaryWithoutMain",
     "FolderUnusable",
@@ -17,6 +17,7 @@ const OF_CONTEXT: [&str; 8] = [
     "PassthroughDisabled",
     "SecretNotFound",
     "ServiceNotFound",
+    "UnenforcedPolicy",
 ];
 
 /// Returns the reasons of the manifest's errors and warnings.
