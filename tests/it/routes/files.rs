@@ -3,11 +3,11 @@
 use std::fs::{self, File};
 use std::os::unix::fs::symlink;
 use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, UNIX_EPOCH};
 
 use portcullis_testing::eventually;
 use portcullis_testing::message::Response;
+use rustix::fs::{CWD, Mode, mkfifoat};
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::launcher::portcullis;
@@ -73,13 +73,7 @@ fn it_serves_files_and_indexes_but_nothing_hidden_or_special() {
     symlink("../outside.txt", public.join("outside")).unwrap();
     symlink(".env", public.join("env")).unwrap();
     symlink("loop", public.join("loop")).unwrap();
-    assert!(
-        Command::new("mkfifo")
-            .arg(public.join("pipe"))
-            .status()
-            .unwrap()
-            .success()
-    );
+    mkfifoat(CWD, public.join("pipe"), Mode::RUSR).unwrap();
 
     assert_answers(
         &gateway,

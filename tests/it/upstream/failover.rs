@@ -46,6 +46,14 @@ struct Cell {
     working: App,
 }
 
+/// All tests share one limit on open files.
+impl Drop for Cell {
+    fn drop(&mut self) {
+        self.failing.exit();
+        self.working.exit();
+    }
+}
+
 fn table() -> Vec<Cell> {
     use Failure::{CrashesOnOneUrl, Hangs, Resets, Restarts, Stops, StopsBehindForwarder};
     use Layout::{Alone, CheckedWithStandby, List, Standby};

@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::thread;
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ pub enum Failure {
 struct State {
     failure: Option<Failure>,
     listener: Option<Arc<Socket>>,
-    connections: Vec<TcpStream>,
+    connections: Vec<Weak<TcpStream>>,
     paths: Vec<String>,
 }
 
@@ -81,9 +81,9 @@ impl App {
                 if app.failure() == Some(Failure::StopsBehindForwarder) {
                     continue;
                 }
-                let (app, connection) = (app.clone(), TcpStream::from(connection));
-                let copy = connection.try_clone().unwrap();
-                app.state.lock().unwrap().connections.push(copy);
+                let (app, connection) = (app.clone(), Arc::new(TcpStream::from(connection)));
+                let handle = Arc::downgrade(&connection);
+                app.state.lock().unwrap().connections.push(handle);
                 thread::spawn(move || {
                     app.serve(&connection);
                     _ = connection.shutdown(Shutdown::Both);
@@ -118,7 +118,7 @@ impl App {
         }
     }
 
-    fn exit(&self) {
+    pub fn exit(&self) {
         if let Some(listener) = self.state.lock().unwrap().listener.take() {
             listener.shutdown(Shutdown::Both).unwrap();
         }
@@ -126,7 +126,8 @@ impl App {
     }
 
     fn close_connections(&self) {
-        for connection in self.state.lock().unwrap().connections.drain(..) {
+        let connections = std::mem::take(&mut self.state.lock().unwrap().connections);
+        for connection in connections.iter().filter_map(Weak::upgrade) {
             _ = connection.shutdown(Shutdown::Both);
         }
     }

@@ -153,6 +153,27 @@ fn definitions_that_differ_are_refused_and_equal_ones_are_not() {
 }
 
 #[test]
+fn the_warning_about_a_copy_ends_with_either_definition() {
+    let ingress = "apiVersion: networking.k8s.io/v1\nkind: Ingress\nmetadata: {name: a}\n\
+        spec: {defaultBackend: {service: {name: a, port: {number: 80}}}}\n";
+    let site = "kind: Sites\nsites:\n  a.test: {to: 3000}\n";
+    for text in [ingress, site] {
+        for file in ["a.yaml", "b.yaml"] {
+            for replacement in [None, Some(config_map("a", "1"))] {
+                let mut fixture = Fixture::with(&[("a.yaml", text), ("b.yaml", text)]);
+                assert_eq!(fixture.reasons(), ["Duplicate"]);
+
+                match &replacement {
+                    Some(other) => fixture.write(file, other),
+                    None => fixture.delete(file),
+                }
+                assert_eq!(fixture.reasons(), [""; 0], "{text}{file}: {replacement:?}");
+            }
+        }
+    }
+}
+
+#[test]
 fn a_start_with_definitions_that_differ_has_nothing_to_serve() {
     for (value, is_refused) in [("1", false), ("2", true)] {
         let fixture = Fixture::new(|folder| {

@@ -65,6 +65,11 @@ impl Tree {
         known.objects = defined.into_iter().collect();
 
         for id in &before {
+            // The warning about a copy ends with either of the definitions.
+            let all = self.objects.all(id);
+            if all.len() > 1 {
+                self.dirty.extend(all.iter().map(|(file, _)| file.clone()));
+            }
             self.objects.remove(id, place);
         }
         for (id, digest) in &known.objects {
