@@ -348,6 +348,7 @@ fn bad_certificate_raises_an_alert_whether_held_or_served() {
     let bad = |name| staging.leaf(&[&format!("{name}.example")]).issue();
 
     let gateway = Setup::new()
+        .setting("keep-objects: false")
         .named(
             "sites.yaml",
             &["held", "completed", "private"]

@@ -80,7 +80,7 @@ fn names_without_a_route_are_ordered_exported_and_renewed() {
     gateway.write("mail.yaml", &request("post", "mail", "mail.example", 2026));
     gateway.write("imap.yaml", LISTENER);
 
-    for (host, key) in [("mail.example", "rsaEncryption"), ("imap.example", "P-256")] {
+    for (host, key) in [("mail.example", "rsaEncryption"), ("imap.example", "P-384")] {
         let served = certificate(&gateway, host);
         assert_eq!(exported(&gateway, host), served);
         let text = openssl(&gateway, &format!("x509 -in {host}.crt -noout -text"));

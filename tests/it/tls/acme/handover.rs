@@ -1,6 +1,7 @@
 //! Orders for hosts that still have a certificate from elsewhere.
 
 use portcullis_base::clock::now;
+use portcullis_certs::keys::KeyPairAlgorithm::{EcdsaP256, EcdsaP384, Rsa};
 use portcullis_testing::certificates::{Authority, PemPair};
 use portcullis_testing::eventually;
 use portcullis_testing::pebble::served;
@@ -208,6 +209,54 @@ fn guest_certificate_is_renewed_despite_an_expired_secret() {
     let first = certificate(&gateway, "a.example");
     assert!(renew(&gateway, "a.example").status.success());
     replacement(&gateway, "a.example", &first);
+}
+
+#[test]
+fn an_issued_certificate_takes_over_from_each_key_type() {
+    let ca = ScriptedCa::start();
+    let mut setup = Setup::new()
+        .setting(&ca.settings())
+        .setting("state-dir: state");
+    let key_types = [("p256", EcdsaP256), ("p384", EcdsaP384), ("rsa", Rsa)];
+    for (label, key_type) in key_types {
+        let ending_in = |host: &str, left| {
+            let authority = Authority::new("old");
+            let leaf = authority.leaf(&[host]).algorithm(key_type);
+            leaf.valid(now() - 30 * DAY, now() + left).issue()
+        };
+        let (due, early) = (
+            format!("due.{label}.example"),
+            format!("early.{label}.example"),
+        );
+        setup = setup
+            .secret(label, &ending_in(&due, DAY))
+            .ingress(&with_secret(label, &due))
+            .ingress(&younger(&due))
+            .named(&format!("{label}.pem"), &file(&ending_in(&early, 60 * DAY)))
+            .ingress(&ingress(&early));
+    }
+    let gateway = setup.start();
+
+    let mut hosts = Vec::new();
+    for (label, _) in key_types {
+        assert!(
+            renew(&gateway, &format!("early.{label}.example"))
+                .status
+                .success()
+        );
+        hosts.extend(["due", "early"].map(|state| format!("{state}.{label}.example")));
+    }
+    let is_issued = |host: &String| {
+        let served = gateway.tls_client(host).wire.certificate();
+        let issued = &ca.state.lock().unwrap().issued;
+        issued.iter().any(|it| **it.der() == *served)
+    };
+    eventually("the handovers", || hosts.iter().all(is_issued));
+
+    // The next decision has the issued certificates as its history.
+    gateway.apply("strict-renewals: true");
+    assert!(hosts.iter().all(is_issued));
+    assert_eq!(gateway.metric("portcullis_certificate_held"), 0.0);
 }
 
 #[test]

@@ -114,7 +114,7 @@ fn a_new_order_follows_a_failed_validation() {
     add(&gateway, "a.example");
     vault.shorten_failing_validation();
     reported(&gateway, "error validating dns-01 challenge");
-    assert_eq!(key_bits(&gateway, &vault, "a.example"), 256);
+    assert_eq!(key_bits(&gateway, &vault, "a.example"), 384);
     let log = gateway.log();
     assert_eq!(
         (

@@ -48,8 +48,8 @@ pub(crate) struct ConfiguredCertificate {
     pub position: usize,
     /// Whether an entry in `spec.tls` names the host.
     pub is_listed: bool,
-    /// Whether the entry does not name the host. If an earlier candidate works, such an entry only
-    /// adds a less preferred key type.
+    /// If an earlier candidate works, a supplement only adds a less preferred key type. It is an entry
+    /// that does not name the host, or a file that a requested certificate replaces.
     pub is_supplement: bool,
     /// Whether the candidate is meant for this name, and so can succeed a deleted Secret.
     pub is_successor: bool,

@@ -198,9 +198,8 @@ impl<'a, 'g> Decider<'a, 'g> {
         for candidate in &source.candidates {
             let key_type = self.current_key_type(candidate);
 
-            // A supplement is a candidate that does not list the host. It may only add a less
-            // preferred (greater) key type, for clients that support none of the working
-            // certificates.
+            // A supplement may only add a less preferred (greater) key type, for clients that
+            // support none of the working certificates.
             let adds_clients = least_preferred.is_none() || key_type > least_preferred;
             if candidate.is_supplement && !adds_clients {
                 continue;
@@ -298,23 +297,8 @@ impl<'a, 'g> Decider<'a, 'g> {
             self.recheck(pair.accepted_from);
         }
 
-        // If all clients would reject the candidate and its predecessor is still configured, the
-        // predecessor wins on its own merits, even in a new process. It then needs no hold, which
-        // is the record that keeps a replaced certificate in service.
-        let is_evident = !pair.is_accepted_at(self.gate.now) || self.gate.is_rejected(next);
         let mut displaced = self.displaced_by(source, candidate, next);
-        displaced.retain(|old| !is_evident || !self.wins_anyway(old));
-
-        // An overdue certificate is no renewal of the issued one that has taken over from it, and
-        // ranks below it.
-        if source
-            .switch_time(pair)
-            .is_some_and(|at| at <= self.gate.now)
-        {
-            let is_issued =
-                |old: &CertificateBinding| old.certificate.secret.iter().any(ObjectName::is_issued);
-            displaced.retain(|old| !is_issued(old) || !self.wins_anyway(old));
-        }
+        displaced.retain(|old| !self.needs_no_hold(old, source, next));
 
         for previous in displaced {
             // The previous key type is not lost if this source or a fallback still provides it.
@@ -353,9 +337,25 @@ impl<'a, 'g> Decider<'a, 'g> {
         Ok(())
     }
 
-    /// Returns whether even a new process would prefer `old`, or its renewal, to a certificate that
-    /// all clients reject.
-    fn wins_anyway(&self, old: &CertificateBinding) -> bool {
+    /// Returns whether even a new process would prefer `old`, or its renewal, to `next` from `source`.
+    /// A hold is only for a certificate that would otherwise leave service.
+    fn needs_no_hold(
+        &self,
+        old: &CertificateBinding,
+        source: &CandidateSource<'_>,
+        next: &CertificateBinding,
+    ) -> bool {
+        let (pair, now) = (&next.certificate.pair, self.gate.now);
+        let is_rejected = !pair.is_accepted_at(now) || self.gate.is_rejected(next);
+
+        // An overdue certificate is no renewal of the issued one that has taken over from it, and
+        // ranks below it.
+        let is_overdue = source.switch_time(pair).is_some_and(|at| at <= now);
+        let has_taken_over = is_overdue && old.certificate.secret.iter().any(ObjectName::is_issued);
+        if !is_rejected && !has_taken_over {
+            return false;
+        }
+
         let continues_old = |offered: &&CertificateBinding| {
             offered.certificate.pair.digest == old.certificate.pair.digest
                 || offered.certificate.secret == old.certificate.secret

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::names::HostPattern;
+use portcullis_base::names::object::ObjectName;
 use portcullis_certs::gate::Flaw;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::{CertificateBinding, HostCertificates};
@@ -106,7 +107,19 @@ impl RenewalGate<'_> {
         [exact, wider]
             .into_iter()
             .filter(|candidates| !candidates.is_empty())
-            .map(|candidates| CandidateSource::new(CandidateKind::Files, candidates))
+            .map(|mut candidates| {
+                let_requested_take_over(&mut candidates);
+                CandidateSource::new(CandidateKind::Files, candidates)
+            })
+    }
+}
+
+/// Keeps the files that rank below a requested certificate from hiding it with a preferred key type.
+fn let_requested_take_over(files: &mut [ConfiguredCertificate]) {
+    let mut follows_requested = false;
+    for file in files {
+        file.is_supplement = follows_requested;
+        follows_requested |= file.secret.iter().any(ObjectName::is_issued);
     }
 }
 

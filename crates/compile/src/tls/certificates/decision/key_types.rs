@@ -195,6 +195,10 @@ impl<'a> Decider<'a, '_> {
                 continue;
             }
 
+            if self.needs_no_hold(&old, source, &successor) {
+                continue;
+            }
+
             // The clients of the first certificate move to the successor, so the full gate applies.
             // Any other certificate only served clients that cannot use the successor.
             let verdict = if was_preferred {

@@ -171,17 +171,22 @@ impl SniHost<'_> {
             let (Some(secret), Some(pair)) = (&candidate.secret, candidate.pair()) else {
                 continue;
             };
-            let mut served = decision.served.iter().map(|binding| &binding.certificate);
+            let served = decision.served.iter().map(|binding| &binding.certificate);
 
-            // The same certificate from another Secret is no conflict, so the digest must differ.
+            // The same certificate from another Secret is no conflict. An entry that does not list
+            // the host may well be unused, and a skipped one has its own diagnostic.
+            let is_entry = matches!(winner.kind, CandidateKind::Ingress(_));
+            if served.clone().any(|used| used.pair.digest == pair.digest)
+                || is_entry && candidate.is_supplement
+                || skip_reason(candidate, decision).is_some()
+            {
+                continue;
+            }
+
             let Some(used) = served
-                .find(|used| {
-                    used.pair.algorithm == pair.algorithm && used.pair.digest != pair.digest
-                })
+                .clone()
+                .find(|used| used.pair.algorithm == pair.algorithm || candidate.is_supplement)
                 .and_then(|used| used.secret.as_ref())
-                // An entry that does not list the host may well be unused, and a skipped one has
-                // its own diagnostic.
-                .filter(|_| !candidate.is_supplement && skip_reason(candidate, decision).is_none())
             else {
                 continue;
             };
