@@ -56,7 +56,7 @@ class Visit:
 ANN = "--user ann:secret"
 TABLE = [
     Visit("https://blog.localhost/", 200, "blog"),
-    Visit("http://blog.localhost/", 308, "https://blog.localhost/"),
+    Visit("http://blog.localhost/", 308, "location: https://blog.localhost"),
     Visit("https://blog.localhost/", 206, "bl$", "--range 0-1"),
     Visit("https://blog.localhost/drafts/", 403),
     Visit("https://blog.localhost/.git/config", 404),
@@ -137,10 +137,8 @@ class HomeServer(InstalledPackage):
         (SITES / "private.yaml").write_text(DRAFTS)
         (HOME / "public/index.html").write_text("blog 2")
         self.assertIn("403", answer)
-        eventually(
-            "the deployment",
-            lambda: "private.yaml" in attempt("curl -s 127.0.0.1:10254/api/v1/hosts/blog.localhost").stdout,
-        )
+        routes = "curl --silent '127.0.0.1:10254/api/v1/host?name=blog.localhost'"
+        eventually("the deployment", lambda: "private.yaml" in attempt(routes).stdout)
         self.assertTrue(Visit("https://blog.localhost/", 200, "blog 2").is_right())
         self.assert_table("the deployment")
 
