@@ -319,7 +319,6 @@ impl HealthReport {
     }
 }
 
-/// Returns the certificate's Secret, or `None` for the generated default certificate.
 fn ids(certificates: &[Arc<ServedCertificate>]) -> impl Iterator<Item = CertificateId> {
     certificates.iter().map(|certificate| id(certificate))
 }

@@ -90,6 +90,7 @@ pub enum BackendShare {
     Weighted(usize),
 }
 
+/// Returns the certificate's Secret, or `None` for the generated default certificate.
 pub(super) fn secret_of(certificate: &ServedCertificate) -> Option<ObjectRef> {
     Some(ObjectRef::new(Kind::Secret, certificate.secret.as_ref()?))
 }

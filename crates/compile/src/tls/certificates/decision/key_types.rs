@@ -195,6 +195,7 @@ impl<'a> Decider<'a, '_> {
                 continue;
             }
 
+            // A later source still offers the previous certificate, and will win.
             if self.needs_no_hold(&old, source, &successor) {
                 continue;
             }

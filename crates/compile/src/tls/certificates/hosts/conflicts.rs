@@ -171,7 +171,7 @@ impl SniHost<'_> {
             let (Some(secret), Some(pair)) = (&candidate.secret, candidate.pair()) else {
                 continue;
             };
-            let served = decision.served.iter().map(|binding| &binding.certificate);
+            let mut served = decision.served.iter().map(|binding| &binding.certificate);
 
             // The same certificate from another Secret is no conflict. An entry that does not list
             // the host may well be unused, and a skipped one has its own diagnostic.
@@ -183,8 +183,8 @@ impl SniHost<'_> {
                 continue;
             }
 
+            // A requested certificate replaces a file whatever their key types.
             let Some(used) = served
-                .clone()
                 .find(|used| used.pair.algorithm == pair.algorithm || candidate.is_supplement)
                 .and_then(|used| used.secret.as_ref())
             else {
