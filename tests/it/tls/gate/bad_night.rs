@@ -245,7 +245,13 @@ fn an_issued_certificate_is_undone_after_a_stop() {
     let root = ca.root_pem();
     let first = eventually(HOST, || verified(&gateway, &root, HOST));
 
-    // The CA requests a renewal at each start.
+    // The CA requests one renewal. A second request would be the host's worst problem, and hide
+    // the advice.
+    ca.state.lock().unwrap().script = Box::new(|path, orders, (_, body)| {
+        if path.starts_with("/ari") && orders >= 2 {
+            *body = body.replace("2020", "2120");
+        }
+    });
     ca.state.lock().unwrap().issuer = Authority::new("other").intermediate("issuing");
     gateway.restart();
     eventually("the renewal", || verified(&gateway, &root, HOST).is_err());
