@@ -93,6 +93,12 @@ impl From<UnixTime> for Timestamp {
     }
 }
 
+/// Formats a time for a status or the log. A certificate can have a year that RFC 3339 cannot express.
+pub fn date(time: Timestamp) -> String {
+    time.to_rfc3339()
+        .unwrap_or_else(|| format!("second {time} of the Unix epoch"))
+}
+
 /// Reads the clock, which needs no system call on Linux.
 pub fn now() -> Timestamp {
     Timestamp::after_epoch(since_epoch())

@@ -42,17 +42,7 @@ pub fn state(state: impl Serialize) -> Cell {
 
 /// Returns a backend's weight in percent, or an empty string for a rule's only backend.
 pub fn share(weight: Option<Weight>) -> String {
-    let Some(Weight {
-        weight,
-        total_weight,
-    }) = weight
-    else {
-        return String::new();
-    };
-    format!(
-        "{}%",
-        (weight as f64 * 10_000.0 / total_weight as f64).round() / 100.0
-    )
+    weight.as_ref().map(Weight::to_string).unwrap_or_default()
 }
 
 /// Returns the lines of a repair.

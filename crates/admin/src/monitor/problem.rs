@@ -117,7 +117,7 @@ pub fn sentence(message: &str) -> String {
     text
 }
 
-/// Formats a time for a message.
+/// Formats a time for the page and the commands, where seconds would only distract.
 pub fn date(time: Timestamp) -> String {
     let format = format_description!("[year]-[month]-[day] [hour]:[minute] UTC");
     time.to_date_time()

@@ -53,6 +53,6 @@ pub use precedence::rank;
 pub use preview::{Preview, preview};
 pub use repairs::can_be_file;
 pub use rollback::EarlierLeaves;
-pub(crate) use validity::{date, root_validity_at, validity_at};
+pub(crate) use validity::{root_validity_at, validity_at};
 #[cfg(test)]
 pub(crate) use verification::VERIFICATIONS;

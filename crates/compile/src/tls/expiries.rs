@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use imbl::OrdMap;
-use portcullis_base::clock::Timestamp;
+use portcullis_base::clock::{Timestamp, date};
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity, quoted};
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::KeyPair;
@@ -21,7 +21,6 @@ use portcullis_store::routes::RouteSet;
 use portcullis_store::routes::gateway::ObjectKey;
 
 use super::bundles::{self, BundleReport, CrlDownloadsByBundle};
-use super::certificates::date;
 use crate::backends::backend_tls;
 use crate::mesh::state::MeshState;
 use crate::mesh::trust;

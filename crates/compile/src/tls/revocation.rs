@@ -1,11 +1,10 @@
 //! Diagnostics about a certificate's revocation status, and about revocation checks that fail.
 
+use portcullis_base::clock::date;
 use portcullis_base::diagnostics::{Effect, Finding, Reason, Repair, Severity};
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::CertificateMap;
 use portcullis_certs::revocation::{RevocationStatus, RevocationVerdict};
-
-use crate::tls::certificates::date;
 
 /// Returns the problems with the revocation status of `pair`: the verdict itself, and the checks
 /// that failed.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use portcullis_base::clock::Timestamp;
+use portcullis_base::clock::{Timestamp, date};
 use portcullis_base::diagnostics::{ObjectRef, Repair};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
@@ -10,9 +10,9 @@ use portcullis_certs::keys::{IssuerKind, KeyPairAlgorithm};
 use portcullis_certs::map::{CertificateBinding, HostCertificates, ServedCertificate};
 use portcullis_store::Store;
 
+use super::certificates::RenewalGate;
 use super::certificates::renewal_warnings::RenewalWarnings;
 use super::certificates::spare::{is_spare, lacks_certificate};
-use super::certificates::{RenewalGate, date};
 use super::issuance::Requester;
 use super::issued::spare_time;
 use crate::Compiled;

@@ -9,7 +9,7 @@ mod tests;
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use portcullis_base::clock::{self, Timestamp};
+use portcullis_base::clock::{self, Timestamp, date};
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_base::state_files::StateFile;
 use portcullis_kube::Api;
@@ -259,10 +259,6 @@ impl fmt::Display for WrongClock {
 
 fn differs(one: Timestamp, other: Timestamp) -> bool {
     one.abs_diff(other) > TOLERANCE.unsigned_abs()
-}
-
-fn date(time: Timestamp) -> String {
-    time.to_rfc3339().unwrap_or_else(|| time.to_string())
 }
 
 fn file(settings: &Settings) -> Option<StateFile> {

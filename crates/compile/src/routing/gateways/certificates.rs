@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use portcullis_base::clock::Timestamp;
+use portcullis_base::clock::{Timestamp, date};
 use portcullis_base::diagnostics::{Diagnostic, Finding, Reason};
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
@@ -18,7 +18,7 @@ use portcullis_tls::client_auth::{AuthoritiesError, ClientAuthorities, ClientCa}
 
 use super::assessments::{ConditionResult, GatewayProblem};
 use crate::tls::bundles;
-use crate::tls::certificates::{RenewalGate, date};
+use crate::tls::certificates::RenewalGate;
 
 const CA_KEY: &str = "ca.crt";
 /// The Gateway API allows this many `caCertificateRefs`.

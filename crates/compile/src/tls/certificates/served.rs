@@ -1,6 +1,7 @@
 //! Checks each served certificate, whatever its source: would clients accept it, and would a new
 //! replica build the same chain?
 
+use portcullis_base::clock::date;
 use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason};
 use portcullis_base::digests::Fingerprint;
 use portcullis_base::names::kind::Kind;
@@ -10,7 +11,6 @@ use portcullis_certs::keys::KeyPair;
 
 use super::gate::RenewalGate;
 use super::renewal_warnings::RenewalWarning;
-use super::validity::date;
 
 impl RenewalGate<'_> {
     /// Reports why clients may reject `pair`, which is served from `secret`. `warning` is what the

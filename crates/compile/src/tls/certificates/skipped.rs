@@ -1,6 +1,7 @@
 //! Diagnostics about configured certificates that are not served. Each one states what clients get
 //! instead.
 
+use portcullis_base::clock::date;
 use portcullis_base::diagnostics::{
     Diagnostic, Effect, Finding, ObjectRef, Reason, Repair, ReplacementAlternative,
 };
@@ -14,7 +15,7 @@ use portcullis_certs::map::{CertificateBinding, Hold};
 use super::configured::{CandidateKind, ConfiguredCertificate, Unusable};
 use super::decision::{CertificateDecision, SkipReason, SkippedCertificate};
 use super::gate::RenewalGate;
-use super::validity::{date, limiting_certificate, validity_at};
+use super::validity::{limiting_certificate, validity_at};
 use super::verdict::Usability;
 
 /// Limit for the DNS names of a certificate in one message.

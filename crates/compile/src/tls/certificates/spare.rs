@@ -2,6 +2,7 @@
 //!
 //! `tls::spare_requests` selects the names that get one. Here it is just one more candidate.
 
+use portcullis_base::clock::date;
 use portcullis_base::diagnostics::{Diagnostic, Finding, ObjectRef, Reason, Repair};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
@@ -15,7 +16,6 @@ use super::decision::{CertificateDecision, SkipReason};
 use super::gate::RenewalGate;
 use super::history::{CertificateHistory, known_certificates};
 use super::skipped::describe;
-use super::validity::date;
 
 pub(crate) fn is_spare(binding: &CertificateBinding) -> bool {
     let secret = binding.certificate.secret.as_ref();

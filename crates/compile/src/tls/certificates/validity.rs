@@ -1,6 +1,6 @@
 //! Diagnostics about the validity period of certificates.
 
-use portcullis_base::clock::Timestamp;
+use portcullis_base::clock::{Timestamp, date};
 use portcullis_base::diagnostics::{Effect, Finding, Reason};
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::lifetime::{warning_period, warning_time};
@@ -81,9 +81,4 @@ pub(super) fn limiting_certificate(is_intermediate: bool) -> &'static str {
     } else {
         "the certificate"
     }
-}
-
-pub(crate) fn date(time: Timestamp) -> String {
-    time.to_rfc3339()
-        .unwrap_or_else(|| format!("second {time} of the Unix epoch"))
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use portcullis_base::clock::date;
 use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason, Repair};
 use portcullis_base::names::kind::Kind;
 use portcullis_certs::map::CertificateBinding;
@@ -10,7 +11,6 @@ use portcullis_store::routes::RouteSet;
 use super::{SniHost, wants_default, wants_issued};
 use crate::tls::certificates::configured::{CandidateKind, CandidateSource, ConfiguredCertificate};
 use crate::tls::certificates::decision::{CertificateDecision, SkipReason, SkippedCertificate};
-use crate::tls::certificates::validity::date;
 use crate::tls::issued::handover_time;
 
 impl SniHost<'_> {
