@@ -1,14 +1,12 @@
 #!/usr/bin/env bash
 # Builds the control plane of the newest Kubernetes in target/controlplane-newest/bin, which KUBEBUILDER_ASSETS selects.
-# Its programs are links to one file. The build takes six minutes and 3 GB. Go downloads its release 1.26 for it: with
-# 1.27, the OpenAPI document of the API server is invalid, which breaks `kubectl apply`.
+# Its programs are links to one file. The build takes six minutes and 3 GB.
 set -euo pipefail
 cd "$(dirname "$0")"
 # shellcheck source=e2e/tools/cache.sh
 source ../cache.sh
 
 build() {
-  export GOTOOLCHAIN=go1.26.12
   version=$(awk '$1 == "k8s.io/kubernetes" {print $2}' go.mod)
   minor=${version#*.} minor=${minor%%.*}
   flags="-s -w"
