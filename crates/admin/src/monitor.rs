@@ -6,8 +6,8 @@
 //! counters of workers ──► History ───┘
 //! ```
 //!
-//! One thread samples the counters and checks all hosts every 15 s. After a change, it checks the
-//! affected hosts. Workers never wait for it. See ADR 34.
+//! After a change, one thread checks the affected hosts. Every 15 s, it samples the counters and checks
+//! the hosts that time, traffic or an endpoint may have changed. Workers never wait for it. See ADR 34.
 
 pub mod affected;
 pub mod changes;
@@ -56,6 +56,7 @@ use self::configuration::Configuration;
 use self::failure_series::FailureSeries;
 use self::health_report::{HealthReport, Onsets};
 use self::history::TrafficHistory;
+use self::hosts::HostSelection;
 use self::negotiations::Negotiations;
 use self::outages::Outages;
 use self::publishing::Publishing;
@@ -91,6 +92,14 @@ struct MonitorInput {
     configuration: Arc<Configuration>,
     /// Hosts affected by changes since the last health report.
     affected: Affected,
+}
+
+/// Which changes an update of the report takes into account.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    Configuration,
+    /// Also time, traffic and the health of endpoints.
+    Everything,
 }
 
 /// The latest health report, with the traffic history that it was based on.
@@ -163,19 +172,12 @@ impl Monitor {
         self.input.lock().configuration.clone()
     }
 
-    /// Blocks while all hosts are checked, unless the last report is from this second and for the
-    /// current configuration.
+    /// Brings the report up to date, which blocks while hosts are checked.
     pub fn observe(&self, now: Timestamp) -> MutexGuard<'_, MonitorResults> {
-        self.update_report(Affected::All, now)
+        self.update_report(Scope::Everything, now)
     }
 
-    /// Updates the health report for the hosts that changes have affected, and for the `wanted`
-    /// ones.
-    fn update_report(
-        &self,
-        mut wanted: Affected,
-        now: Timestamp,
-    ) -> MutexGuard<'_, MonitorResults> {
+    fn update_report(&self, scope: Scope, now: Timestamp) -> MutexGuard<'_, MonitorResults> {
         let mut observed = self.observed.lock();
         let MonitorResults { survey, history } = &mut *observed;
 
@@ -188,24 +190,21 @@ impl Monitor {
         };
 
         history.collect(&self.workers, now);
-        let configuration = {
+        let (configuration, mut affected) = {
             let mut input = self.input.lock();
-            wanted.add(mem::take(&mut input.affected));
-            input.configuration.clone()
+            (input.configuration.clone(), mem::take(&mut input.affected))
         };
-
-        // A report is complete if it covers all hosts for this configuration, and partial if only
-        // some were checked.
-        let was_complete = survey.is_complete_for(&configuration);
-
-        // Neither the time nor the configuration has changed since all hosts were checked.
-        if survey.at == now && was_complete {
+        if survey.at == now && survey.is_complete_for(&configuration) {
             return observed;
         }
-        if was_complete {
-            // The configuration is the same, so most verdicts cannot have changed. Only the hosts
-            // that time, traffic or a failing endpoint can affect are checked.
-            wanted = survey.hosts_to_recheck(history, now);
+
+        affected.add_diagnostics(
+            &survey.configuration.diagnostics,
+            &configuration.diagnostics,
+        );
+        let mut wanted = survey.hosts_among(affected);
+        if scope == Scope::Everything {
+            wanted = wanted.union(survey.hosts_to_recheck(&configuration, history, now));
         }
 
         let onsets = self.saved.lock().onsets.clone();
@@ -223,17 +222,12 @@ impl Monitor {
             self.saved.lock().rotations = rotations;
         }
 
-        // Start times are collected from all hosts, which is unnecessary if the checked hosts were
-        // healthy both before and after. A check of all hosts always collects them, because it also
-        // covers the TCP and UDP ports and refreshes the outages.
-        let keeps_onsets =
-            wanted != Affected::All && !before.has_problems() && !after.has_problems();
+        // Start times and outages are collected from all hosts, which a change of healthy hosts need
+        // not wait for.
+        let is_partial = scope == Scope::Configuration && wanted != HostSelection::All;
+        let keeps_onsets = is_partial && !before.has_problems() && !after.has_problems();
         survey.merge(after, &wanted);
-        if was_complete {
-            // Nothing has changed for the hosts that were skipped, so their verdicts are current
-            // too.
-            survey.is_partial = false;
-        }
+        survey.is_partial = is_partial;
         if is_served && !keeps_onsets {
             let onsets = Arc::new(survey.onsets());
             self.saved.lock().onsets = onsets;
@@ -250,6 +244,7 @@ impl Monitor {
         drop(self.negotiations());
 
         let MonitorResults { survey, history } = &mut *self.observe(now);
+        survey.follow_listeners();
         history.sample(
             survey.verdicts.iter().map(|verdict| &verdict.host),
             &self.workers,
@@ -331,7 +326,7 @@ fn run(monitor: &Weak<Monitor>) {
             monitor.sample(now());
             due = started + step;
         } else {
-            drop(monitor.update_report(Affected::default(), now()));
+            drop(monitor.update_report(Scope::Configuration, now()));
         }
 
         let rest = (started.elapsed() * SLEEP_FACTOR).max(MIN_PAUSE);

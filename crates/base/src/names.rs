@@ -136,6 +136,17 @@ impl HostPattern {
         parent_of(name.as_str()).map(|parent| Self::Wildcard(HostName(parent.into())))
     }
 
+    /// Returns the wildcards of all parent domains, and then [`Self::Any`].
+    pub fn wider(&self) -> impl Iterator<Item = Self> {
+        let name = match self {
+            Self::Exact(name) | Self::Wildcard(name) => name.as_str(),
+            Self::Any => "",
+        };
+        let parents = std::iter::successors(parent_of(name), |parent| parent_of(parent));
+        let wildcards = parents.map(|parent| Self::Wildcard(HostName(parent.into())));
+        wildcards.chain([Self::Any])
+    }
+
     pub fn address(&self) -> Option<IpAddr> {
         if let Self::Exact(name) = self {
             name.address()

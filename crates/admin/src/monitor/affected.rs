@@ -1,72 +1,63 @@
-//! The hosts that must be checked after a change. A change to a host that is missing here is only
-//! noticed later, at the next sample or request to the admin port, which check all hosts.
+//! What a change can affect. A working host is checked again only if it is named here, or if time,
+//! traffic or an endpoint gives a reason. So when in doubt, a change affects all hosts.
 
 use std::collections::BTreeSet;
 use std::iter::once;
 use std::sync::Arc;
 
+use portcullis_base::diagnostics::{DiagnosticSet, ObjectRef};
 use portcullis_base::names::HostPattern;
+use portcullis_base::names::kind::Kind;
 use portcullis_compile::Compiled;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::backends::clusters::ClusterKey;
 use portcullis_snapshot::routing::gateways::Listener;
-use portcullis_store::{Changes, Store};
+use portcullis_store::Changes;
 
-/// With more hosts than this, checking all of them is simpler and costs little more.
-const MAX_HOSTS: usize = 100;
+/// With more hosts or objects than this, checking all hosts costs little more.
+const MAX_NAMED: usize = 1000;
 
-/// A set of hosts to check. It becomes `All` when it grows too large or gets a wildcard.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Affected {
-    Hosts(BTreeSet<HostPattern>),
+    /// These hosts, and the hosts that depend on these objects.
+    Some {
+        hosts: BTreeSet<HostPattern>,
+        objects: BTreeSet<ObjectRef>,
+    },
     All,
 }
 
 impl Default for Affected {
     fn default() -> Self {
-        Self::Hosts(BTreeSet::new())
+        Self::Some {
+            hosts: BTreeSet::new(),
+            objects: BTreeSet::new(),
+        }
     }
 }
 
 impl Affected {
-    /// Returns the hosts whose verdict a compile may have changed. `compiled` is the result of
-    /// applying `changes` to `before`.
-    pub fn by(store: &Store, changes: &Changes, before: &Snapshot, compiled: &Compiled) -> Self {
+    /// Adds what a compile may have changed. `compiled` is the result of applying `changes` to
+    /// `before`.
+    pub fn add_compile(&mut self, changes: &Changes, before: &Snapshot, compiled: &Compiled) {
         let after = &compiled.snapshot;
         if affects_all_hosts(changes, before, after) {
-            return Self::All;
+            *self = Self::All;
+            return;
         }
 
-        // A changed backend (cluster) only matters if the compile has actually rebuilt it.
-        let replaced_clusters = changes
-            .clusters
-            .iter()
-            .filter(|key| is_replaced(key, before, after));
-        // `routes_to` only finds Ingress hosts, so a backend that Gateway routes use affects all
-        // hosts.
-        if replaced_clusters
-            .clone()
-            .any(|key| store.gateways().uses(key))
-        {
-            return Self::All;
+        for key in &changes.clusters {
+            if is_replaced(key, before, after) {
+                self.add_objects([ObjectRef::new(Kind::Service, &key.service)]);
+            }
         }
-
-        let sets = replaced_clusters.flat_map(|key| store.routes_to(key));
-        let cluster_hosts = sets.flat_map(|set| &set.hosts).map(|rules| &rules.host);
-        let mut affected = Self::default();
-        affected.extend(
-            changes
-                .hosts
-                .iter()
-                .chain(&changes.certificates)
-                .chain(cluster_hosts)
-                .cloned(),
-        );
+        self.add_hosts(&*compiled.changed_hosts);
+        self.add_hosts(&changes.certificates);
+        self.add_hosts(&compiled.recertified);
 
         // A route's listener is replaced too, but it can have thousands of other hosts.
         if changes_only_routes(changes) {
-            affected.extend(compiled.rerouted_hosts.iter().cloned());
-            return affected;
+            return;
         }
 
         // A replaced listener affects both its previous and its current hosts.
@@ -78,34 +69,58 @@ impl Affected {
                 .into_iter()
                 .flatten()
                 .flat_map(|listener| listener_hosts(listener));
-            affected.extend(once(hostname).chain(routed).cloned());
-        }
-        affected
-    }
-
-    pub fn contains(&self, host: &HostPattern) -> bool {
-        match self {
-            Self::Hosts(hosts) => hosts.contains(host),
-            Self::All => true,
+            self.add_hosts(once(hostname).chain(routed));
         }
     }
 
-    pub fn add(&mut self, other: Self) {
+    /// Adds the subjects of the diagnostics that have appeared or ended.
+    pub(super) fn add_diagnostics(&mut self, before: &DiagnosticSet, after: &DiagnosticSet) {
+        if *self == Self::All {
+            return;
+        }
+
+        let (new, resolved) = after.changes_since(before);
+        for diagnostic in new.into_iter().chain(resolved) {
+            let Some(object) = &diagnostic.object else {
+                *self = Self::All;
+                return;
+            };
+            self.add_objects([object.clone()]);
+            self.add_hosts(diagnostic.hosts.iter());
+        }
+    }
+
+    pub(super) fn add(&mut self, other: Self) {
         match other {
-            Self::Hosts(hosts) => self.extend(hosts),
+            Self::Some { hosts, objects } => {
+                self.add_hosts(&hosts);
+                self.add_objects(objects);
+            }
             Self::All => *self = Self::All,
         }
     }
 
-    fn extend(&mut self, added: impl IntoIterator<Item = HostPattern>) {
-        let Self::Hosts(hosts) = self else { return };
+    fn add_hosts<'a>(&mut self, added: impl IntoIterator<Item = &'a HostPattern>) {
+        let Self::Some { hosts, .. } = self else {
+            return;
+        };
         for host in added {
-            // A wildcard's certificate also serves other hosts.
-            if !matches!(host, HostPattern::Exact(_)) || hosts.len() == MAX_HOSTS {
+            // A wildcard's certificate and routes also serve other hosts.
+            if !matches!(host, HostPattern::Exact(_)) || hosts.len() == MAX_NAMED {
                 *self = Self::All;
                 return;
             }
-            hosts.insert(host);
+            hosts.insert(host.clone());
+        }
+    }
+
+    fn add_objects(&mut self, added: impl IntoIterator<Item = ObjectRef>) {
+        let Self::Some { objects, .. } = self else {
+            return;
+        };
+        objects.extend(added);
+        if objects.len() > MAX_NAMED {
+            *self = Self::All;
         }
     }
 }

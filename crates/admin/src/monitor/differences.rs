@@ -52,13 +52,10 @@ pub fn between(before: &HealthReport, after: &HealthReport) -> Vec<RecentChange>
         endpoints: BTreeMap::new(),
         equal_policies: BTreeMap::new(),
     };
-    // A partial report has checked only some hosts, so its other verdicts can be older than its
-    // snapshot.
-    let is_reconfigured = before.is_partial
-        || !Arc::ptr_eq(
-            &before.configuration.snapshot,
-            &after.configuration.snapshot,
-        );
+    let is_reconfigured = !Arc::ptr_eq(
+        &before.configuration.snapshot,
+        &after.configuration.snapshot,
+    );
 
     let mut earlier = before.in_order();
     let mut later = after.in_order();

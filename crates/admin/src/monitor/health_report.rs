@@ -1,10 +1,11 @@
 //! The health of all hosts at one point in time.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, BuildHasherDefault};
 use std::mem;
 use std::sync::Arc;
 
-use ahash::{HashMap, HashSet};
+use ahash::{AHasher, HashMap, HashSet};
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_base::names::HostPattern;
@@ -21,7 +22,7 @@ use super::checks::lost_successes::{PreviousCheck, RiskyChange, servers_of};
 use super::checks::{HostChecks, NO_RESPONSE};
 use super::configuration::Configuration;
 use super::history::TrafficHistory;
-use super::hosts::{ServedHost, ServedRoute, intended_hosts, secret_of};
+use super::hosts::{HostSelection, ServedHost, ServedRoute, intended_hosts, secret_of};
 use super::problem::{ServingProblem, ServingState};
 use super::relays::{RelayedPort, relays};
 use super::rotations::{Rotations, id};
@@ -40,9 +41,10 @@ pub struct HealthReport {
     pub configuration: Arc<Configuration>,
     /// Sorted by host.
     pub verdicts: Vec<HostVerdict>,
-    /// Sorted by port. Only checked together with all hosts.
+    /// Sorted by port.
     pub relays: Vec<RelayedPort>,
-    /// Only some hosts were checked at this time and with this configuration.
+    /// The last check covered only the changes of the configuration, and not those of time, traffic
+    /// and endpoints.
     pub(super) is_partial: bool,
 }
 
@@ -68,6 +70,15 @@ pub struct HostVerdict {
     /// Until this time, only a new configuration, a failing endpoint, a DNS outage or traffic
     /// errors can change the verdict.
     steady_until: Timestamp,
+    /// The objects whose change can affect the host.
+    dependencies: SmallVec<ObjectHash, 4>,
+}
+
+/// Stands for an object in a small space. A collision only causes a needless check.
+type ObjectHash = u32;
+
+fn hash_of(object: &ObjectRef) -> ObjectHash {
+    BuildHasherDefault::<AHasher>::default().hash_one(object) as ObjectHash
 }
 
 impl HealthReport {
@@ -85,10 +96,36 @@ impl HealthReport {
         !self.is_partial && Arc::ptr_eq(&self.configuration, configuration)
     }
 
-    /// Returns the hosts whose verdict may have changed by `now`, given an unchanged configuration.
-    pub(super) fn hosts_to_recheck(&self, history: &TrafficHistory, now: Timestamp) -> Affected {
+    /// Returns the hosts whose verdict a new configuration may have changed.
+    pub(super) fn hosts_among(&self, affected: Affected) -> HostSelection {
+        let Affected::Some { mut hosts, objects } = affected else {
+            return HostSelection::All;
+        };
+
+        // A redirect for many names works if one of them is served.
+        let wider: Vec<_> = hosts.iter().flat_map(HostPattern::wider).collect();
+        hosts.extend(wider.into_iter().filter(|host| self.find(host).is_some()));
+
+        if !objects.is_empty() {
+            let changed: HashSet<_> = objects.iter().map(hash_of).collect();
+            for verdict in &self.verdicts {
+                if verdict.dependencies.iter().any(|it| changed.contains(it)) {
+                    hosts.insert(verdict.host.pattern.clone());
+                }
+            }
+        }
+        HostSelection::Hosts(hosts)
+    }
+
+    /// Returns the hosts whose verdict time, traffic or an endpoint may have changed by `now`.
+    pub(super) fn hosts_to_recheck(
+        &self,
+        configuration: &Configuration,
+        history: &TrafficHistory,
+        now: Timestamp,
+    ) -> HostSelection {
         let moment = Moment::now();
-        let clusters = self.configuration.snapshot.clusters.0.iter();
+        let clusters = configuration.snapshot.clusters.0.iter();
         let failing = clusters.filter(|(_, cluster)| {
             let live = cluster.live();
             live.failing().next().is_some()
@@ -113,57 +150,50 @@ impl HealthReport {
         let hosts: Vec<_> = hosts.chain(history.hosts_with_errors()).collect();
 
         // A DNS outage is recorded by name, so it is not known which hosts it affects.
-        let has_dns_outage = self
-            .configuration
+        let has_dns_outage = configuration
             .last_addresses
             .as_ref()
             .is_some_and(|addresses| addresses.has_outage(now));
-        // After the clock is set back, any certificate may be not yet valid. Relayed TCP and UDP
-        // ports have no host name, so they are only checked together with all hosts. From half of
-        // the hosts on, checking only those saves little.
+        // After the clock is set back, any certificate may be not yet valid. From half of the
+        // hosts on, checking only those saves little.
         let is_clock_set_back = now < self.at;
         let affects_most = 2 * hosts.len() >= self.verdicts.len();
-        if is_clock_set_back || has_dns_outage || !self.relays.is_empty() || affects_most {
-            return Affected::All;
+        if is_clock_set_back || has_dns_outage || affects_most {
+            return HostSelection::All;
         }
-        Affected::Hosts(hosts.into_iter().cloned().collect())
+        HostSelection::Hosts(hosts.into_iter().cloned().collect())
     }
 
     /// Extracts a report with only the verdicts for `hosts`. The caller must [`merge`](Self::merge)
     /// afterwards.
-    pub(super) fn take(&mut self, hosts: &Affected) -> Self {
+    pub(super) fn take(&mut self, hosts: &HostSelection) -> Self {
         let verdicts = match hosts {
-            Affected::All => mem::take(&mut self.verdicts),
+            HostSelection::All => mem::take(&mut self.verdicts),
             // The verdicts are cloned, because removing them would shift all later ones.
-            Affected::Hosts(hosts) => hosts
+            HostSelection::Hosts(hosts) => hosts
                 .iter()
                 .filter_map(|host| self.find(host))
                 .cloned()
                 .collect(),
         };
-        let relays = if *hosts == Affected::All {
-            mem::take(&mut self.relays)
-        } else {
-            Vec::new()
-        };
         Self {
             verdicts,
-            relays,
+            relays: mem::take(&mut self.relays),
             configuration: self.configuration.clone(),
             ..*self
         }
     }
 
     /// Replaces the verdicts of `hosts` with those in `newer`.
-    pub(super) fn merge(&mut self, newer: Self, hosts: &Affected) {
-        let Affected::Hosts(hosts) = hosts else {
+    pub(super) fn merge(&mut self, newer: Self, hosts: &HostSelection) {
+        let HostSelection::Hosts(hosts) = hosts else {
             *self = newer;
             return;
         };
 
         self.at = newer.at;
         self.configuration = newer.configuration;
-        self.is_partial = true;
+        self.relays = newer.relays;
         let mut newer = newer.verdicts.into_iter().peekable();
         for host in hosts {
             let verdict = newer.next_if(|verdict| verdict.host.pattern == *host);
@@ -176,12 +206,22 @@ impl HealthReport {
         }
     }
 
-    /// Checks `hosts`, and returns a report with only their verdicts.
+    /// Gives all hosts the current versions of their listeners. Each change of a route replaces its
+    /// listener, and the other hosts would keep all those versions in memory.
+    pub(super) fn follow_listeners(&mut self) {
+        let listeners = self.configuration.snapshot.gateways.listeners();
+        let current = listeners.map(|it| (&*it.id, it)).collect();
+        for verdict in &mut self.verdicts {
+            verdict.host.follow_listeners(&current);
+        }
+    }
+
+    /// Checks `hosts` and all relayed ports, and returns a report with only those.
     #[must_use]
     pub(super) fn check_hosts(
         &self,
         configuration: Arc<Configuration>,
-        hosts: &Affected,
+        hosts: &HostSelection,
         history: &TrafficHistory,
         onsets: &Onsets,
         rotations: &Rotations,
@@ -193,12 +233,7 @@ impl HealthReport {
             known: HashMap::default(),
         };
 
-        // Relayed ports have no host name, so they are only checked together with all hosts.
-        let mut relays = if *hosts == Affected::All {
-            relays(&configuration.snapshot)
-        } else {
-            Vec::new()
-        };
+        let mut relays = relays(&configuration.snapshot);
         for relay in &mut relays {
             let mut problems = checks.check_relay(relay);
             checks.blame_clock(&mut problems);
@@ -208,7 +243,8 @@ impl HealthReport {
 
         // With the same configuration, the hosts need not be collected from the snapshot again. An
         // empty report has none to reuse, as before the first check.
-        let hosts = if !self.verdicts.is_empty() && self.is_complete_for(&configuration) {
+        let is_unchanged = Arc::ptr_eq(&self.configuration, &configuration);
+        let hosts = if !self.verdicts.is_empty() && is_unchanged {
             self.verdicts
                 .iter()
                 .map(|verdict| verdict.host.clone())
@@ -290,9 +326,8 @@ impl HealthReport {
     }
 
     pub(super) fn has_problems(&self) -> bool {
-        self.verdicts
-            .iter()
-            .any(|verdict| !verdict.problems.is_empty())
+        self.verdicts.iter().any(|it| !it.problems.is_empty())
+            || self.relays.iter().any(|it| !it.problems.is_empty())
     }
 
     /// Returns a lookup that is faster than [`find`](Self::find), but must be called with hosts in
@@ -403,7 +438,7 @@ fn evaluate_host(
         Timestamp::MIN
     };
 
-    HostVerdict {
+    let mut verdict = HostVerdict {
         host,
         tls: tls.state,
         certificate: tls.certificate,
@@ -414,7 +449,10 @@ fn evaluate_host(
         servers,
         explained_until,
         steady_until,
-    }
+        dependencies: SmallVec::new(),
+    };
+    verdict.dependencies = verdict.find_dependencies(checks.configuration);
+    verdict
 }
 
 /// Returns whether the failures behind `problem` ended before they were reported. A host must not
@@ -560,6 +598,17 @@ impl HostVerdict {
                     .filter_map(|certificate| secret_of(certificate)),
             )
             .collect()
+    }
+
+    fn find_dependencies(&self, configuration: &Configuration) -> SmallVec<ObjectHash, 4> {
+        let mut objects = self.objects(configuration);
+        for served in &self.host.routes {
+            let filters = served.route.policy.auth_filters.as_deref();
+            let keys = filters.into_iter().flatten().map(|it| &it.cluster);
+            let keys = keys.chain(&served.route.fallback);
+            objects.extend(keys.map(|key| ObjectRef::new(Kind::Service, &key.service)));
+        }
+        objects.iter().map(hash_of).collect()
     }
 
     /// Returns the errors and warnings about the host's objects that are not already among its

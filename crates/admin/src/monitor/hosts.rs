@@ -25,8 +25,33 @@ use portcullis_telemetry::route_stats::RouteCounters;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
-use super::affected::Affected;
 use super::configuration::Configuration;
+
+/// The hosts to collect or check.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum HostSelection {
+    Hosts(BTreeSet<HostPattern>),
+    All,
+}
+
+impl HostSelection {
+    fn contains(&self, host: &HostPattern) -> bool {
+        match self {
+            Self::Hosts(hosts) => hosts.contains(host),
+            Self::All => true,
+        }
+    }
+
+    pub fn union(self, other: Self) -> Self {
+        match (self, other) {
+            (Self::Hosts(mut hosts), Self::Hosts(more)) => {
+                hosts.extend(more);
+                Self::Hosts(hosts)
+            }
+            _ => Self::All,
+        }
+    }
+}
 
 /// A host with everything that serves it, merged from Ingresses and all listeners.
 #[derive(Clone)]
@@ -114,20 +139,15 @@ impl fmt::Display for Weight {
 /// Returns all hosts, sorted by pattern. Omits the hosts of a large refused Ingress, because its
 /// diagnostic covers them.
 pub fn served_hosts(snapshot: &Snapshot) -> Vec<ServedHost> {
-    served_hosts_among(snapshot, &Affected::All)
+    served_hosts_among(snapshot, &HostSelection::All)
 }
 
 /// Returns the `wanted` hosts, sorted, each with its routes from Ingresses and from all listeners.
-pub(super) fn served_hosts_among(snapshot: &Snapshot, wanted: &Affected) -> Vec<ServedHost> {
-    // The default is the empty set of hosts.
-    if *wanted == Affected::default() {
-        return Vec::new();
-    }
-
+pub(super) fn served_hosts_among(snapshot: &Snapshot, wanted: &HostSelection) -> Vec<ServedHost> {
     let ingresses = &snapshot.ingresses.hosts;
     let mut ingress_hosts: Vec<_> = match wanted {
-        Affected::All => ingresses.values().collect(),
-        Affected::Hosts(hosts) => hosts
+        HostSelection::All => ingresses.values().collect(),
+        HostSelection::Hosts(hosts) => hosts
             .iter()
             .filter_map(|host| ingresses.get(host))
             .collect(),
@@ -151,8 +171,26 @@ pub(super) fn served_hosts_among(snapshot: &Snapshot, wanted: &Affected) -> Vec<
         added: BTreeMap::new(),
     };
     for (key, site) in &snapshot.gateways.0 {
-        for listener in site.listeners.values() {
-            all.add_listener(snapshot, *key, listener, wanted);
+        let HostSelection::Hosts(hosts) = wanted else {
+            for listener in site.listeners.values() {
+                all.add_hosts(snapshot, *key, listener, listener.hosts.values());
+                all.add_relayed(snapshot, *key, listener, listener.backends.values());
+            }
+            continue;
+        };
+
+        // Both a listener's hostname and a route's can be wider than the host that they share.
+        for pattern in hosts {
+            let name = pattern.to_string();
+            for listener in site.listeners.covering(Some(&name)) {
+                let routed = listener.hosts.covering(Some(&name));
+                let routed = routed.filter(|host| host.pattern == *pattern);
+                all.add_hosts(snapshot, *key, listener, routed);
+
+                let relayed = listener.backends.covering(Some(&name));
+                let relayed = relayed.filter(|backend| backend.route.host == *pattern);
+                all.add_relayed(snapshot, *key, listener, relayed);
+            }
         }
     }
 
@@ -164,7 +202,10 @@ pub(super) fn served_hosts_among(snapshot: &Snapshot, wanted: &Affected) -> Vec<
 
 /// Returns the `wanted` hosts that should work, sorted: the served ones, and those that a mistake
 /// has removed.
-pub(super) fn intended_hosts(configuration: &Configuration, wanted: &Affected) -> Vec<ServedHost> {
+pub(super) fn intended_hosts(
+    configuration: &Configuration,
+    wanted: &HostSelection,
+) -> Vec<ServedHost> {
     let mut hosts = served_hosts_among(&configuration.snapshot, wanted);
 
     let mut removed = Vec::new();
@@ -218,7 +259,7 @@ pub(super) fn deleted_hosts<'a>(
 ) -> BTreeSet<HostPattern> {
     let without_ingress = hosts.filter(|host| snapshot.ingresses.hosts.get(host).is_none());
     let mut deleted: BTreeSet<_> = without_ingress.cloned().collect();
-    for served in served_hosts_among(snapshot, &Affected::Hosts(deleted.clone())) {
+    for served in served_hosts_among(snapshot, &HostSelection::Hosts(deleted.clone())) {
         deleted.remove(&served.pattern);
     }
     deleted
@@ -232,19 +273,16 @@ struct HostList {
 }
 
 impl HostList {
-    /// Adds a listener and its routes to each `wanted` host that it serves.
-    fn add_listener(
+    /// Adds `listener` and its routes to some of its `hosts`.
+    fn add_hosts<'a>(
         &mut self,
         snapshot: &Snapshot,
         site: SiteKey,
         listener: &Arc<Listener>,
-        wanted: &Affected,
+        hosts: impl Iterator<Item = &'a Arc<HostConfig>>,
     ) {
         let is_tls = snapshot.gateways.site(site).is_some_and(|site| site.is_tls);
-        for host in listener.hosts.values() {
-            if !wanted.contains(&host.pattern) {
-                continue;
-            }
+        for host in hosts {
             let name = host.pattern.to_string();
 
             // Routes with a more specific hostname take all of this host's requests.
@@ -268,7 +306,16 @@ impl HostList {
             }
             served.add_host(host);
         }
+    }
 
+    /// Adds `listener` to the hosts of some of its `backends`.
+    fn add_relayed<'a>(
+        &mut self,
+        snapshot: &Snapshot,
+        site: SiteKey,
+        listener: &Arc<Listener>,
+        backends: impl Iterator<Item = &'a Arc<Passthrough>>,
+    ) {
         // Among the listeners that relay connections, only TLS listeners know a host name.
         if !matches!(
             listener.mode,
@@ -276,11 +323,8 @@ impl HostList {
         ) {
             return;
         }
-        for backend in listener.backends.values() {
+        for backend in backends {
             let pattern = &backend.route.host;
-            if !wanted.contains(pattern) {
-                continue;
-            }
 
             // A relayed connection has no paths, so its route is listed as one prefix rule for the
             // whole host.
@@ -461,6 +505,17 @@ impl ServedHost {
 
     pub fn listeners(&self) -> impl Iterator<Item = &Arc<Listener>> {
         self.plain_listeners.iter().chain(&self.tls_listeners)
+    }
+
+    /// Replaces each listener with its version in `current`, which has them by ID.
+    pub(super) fn follow_listeners(&mut self, current: &HashMap<&str, &Arc<Listener>>) {
+        let unreached = self.unreached.iter_mut().map(|it| &mut it.listener);
+        let own = self.plain_listeners.iter_mut();
+        for listener in own.chain(&mut self.tls_listeners).chain(unreached) {
+            if let Some(version) = current.get(&*listener.id) {
+                *listener = Arc::clone(version);
+            }
+        }
     }
 
     /// Returns the Gateways and ListenerSets through which each route object serves the host.

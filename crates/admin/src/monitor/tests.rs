@@ -1,11 +1,13 @@
 //! Checking only the affected hosts must find the same problems as checking all hosts.
 
+mod incremental;
 mod negotiations;
 mod outages;
 mod rotations;
 
 use std::sync::LazyLock;
 
+use portcullis_base::diagnostics::DiagnosticSet;
 use portcullis_certs::testing::certificates::Authority;
 use portcullis_compile::{Compiled, compile};
 use portcullis_settings::Settings;
@@ -66,36 +68,42 @@ impl Gateway {
             snapshot, report, ..
         } = &self.compiled;
         self.inventory.update(&self.store, &changes);
-        let affected = || Affected::by(&self.store, &changes, &before.snapshot, &self.compiled);
-        let found = [(&self.partial, affected()), (&self.complete, Affected::All)].map(
-            |(monitor, affected)| {
-                let (snapshot, diagnostics) =
-                    (Arc::new(snapshot.clone()), report.all().cloned().collect());
-                monitor.configure(
-                    Configuration::new(
-                        snapshot,
-                        report.clone(),
-                        self.inventory.clone(),
-                        diagnostics,
-                    ),
-                    affected,
-                );
-                let observed = monitor.update_report(Affected::default(), self.now);
-                let verdicts = observed.survey.verdicts.iter();
-                let verdicts: Vec<_> = verdicts
-                    .map(|it| format!("{} {:?} {:?}", it.host.pattern, it.tls, it.problems))
-                    .collect();
-                json!({ "verdicts": verdicts, "saved": monitor.save_state() })
-            },
-        );
-        assert_eq!(found[0], found[1]);
-        match affected() {
-            Affected::Hosts(hosts) => hosts
-                .iter()
-                .map(ToString::to_string)
-                .collect::<Vec<_>>()
-                .join(" "),
-            Affected::All => "all".into(),
+        let diagnostics: DiagnosticSet = report.all().cloned().collect();
+        let affected = || {
+            let mut affected = Affected::default();
+            affected.add_compile(&changes, &before.snapshot, &self.compiled);
+            affected
+        };
+
+        let checked = {
+            let survey = &self.partial.observed.lock().survey;
+            let mut affected = affected();
+            affected.add_diagnostics(&survey.configuration.diagnostics, &diagnostics);
+            survey.hosts_among(affected)
+        };
+
+        let snapshot = Arc::new(snapshot.clone());
+        let monitors = [(&self.partial, affected()), (&self.complete, Affected::All)];
+        let found = monitors.map(|(monitor, affected)| {
+            let configuration = Configuration::new(
+                snapshot.clone(),
+                report.clone(),
+                self.inventory.clone(),
+                diagnostics.clone(),
+            );
+            monitor.configure(configuration, affected);
+            drop(monitor.update_report(Scope::Configuration, self.now));
+            monitor.sample(self.now);
+            incremental::describe(monitor)
+        });
+        self.compiled.recertified.clear();
+        incremental::assert_equal(&found);
+
+        match checked {
+            HostSelection::Hosts(hosts) => {
+                Vec::from_iter(hosts.iter().map(ToString::to_string)).join(" ")
+            }
+            HostSelection::All => "all".into(),
         }
     }
 }
@@ -204,7 +212,7 @@ fn partial_check_matches_full_check() {
         "all"
     );
     assert_eq!(
-        gateway.change((0..101).map(|it| ingress(
+        gateway.change((0..1001).map(|it| ingress(
             &format!("h{it}"),
             &format!("h{it}.test"),
             "api"
@@ -265,6 +273,7 @@ fn a_route_on_a_shared_listener_checks_only_its_hosts() {
     gateway.change(route("a", "a.example", "web"));
     gateway.change(route("lost", "lost.example", "missing"));
 
+    assert_eq!(gateway.change(service("web", &["192.0.2.2"])), "a.example");
     assert_eq!(gateway.change(route("b", "b.example", "web")), "b.example");
     assert_eq!(
         gateway.change(route("b", "c.example", "web")),
@@ -316,41 +325,6 @@ fn a_listener_for_one_host_checks_only_that_host() {
     assert_eq!(gateway.change(set("any", "*.example")), "all");
 }
 
-#[test]
-fn admin_port_completes_a_partial_report() {
-    let mut gateway = Gateway::new();
-    gateway.change(service("web", &["192.0.2.1"]));
-    let empty = gateway.partial.configuration();
-    gateway.change([ingress("a", "a.example", "web")]);
-    let (snapshot, diagnostics) = (empty.snapshot.clone(), empty.diagnostics.clone());
-    let configuration = Configuration::new(
-        snapshot,
-        empty.report.clone(),
-        Inventory::default(),
-        diagnostics,
-    );
-    gateway
-        .partial
-        .configure(configuration, Affected::default());
-    assert_eq!(
-        gateway
-            .partial
-            .update_report(Affected::default(), gateway.now)
-            .survey
-            .verdicts
-            .len(),
-        1
-    );
-    assert_eq!(
-        gateway.partial.observe(gateway.now).survey.verdicts.len(),
-        0
-    );
-    assert_eq!(
-        gateway.partial.changes().iter().next().unwrap().text,
-        "Route removed"
-    );
-}
-
 /// Builds ten working hosts. `h0.example` has its own backend and a certificate that expires in
 /// 1,000 s.
 fn steady_gateway() -> Gateway {
@@ -388,9 +362,9 @@ impl Gateway {
         self.now += seconds;
         let checked = {
             let MonitorResults { survey, history } = &*self.complete.observed.lock();
-            match survey.hosts_to_recheck(history, self.now) {
-                Affected::Hosts(hosts) => Some(hosts.len()),
-                Affected::All => None,
+            match survey.hosts_to_recheck(&survey.configuration, history, self.now) {
+                HostSelection::Hosts(hosts) => Some(hosts.len()),
+                HostSelection::All => None,
             }
         };
         let observed = self.complete.observe(self.now);

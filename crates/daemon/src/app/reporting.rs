@@ -7,7 +7,6 @@ mod view;
 
 use std::sync::Arc;
 
-use portcullis_admin::monitor::affected::Affected;
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_base::state_files::{self, FailedWrite};
 use portcullis_compile::Compiled;
@@ -65,7 +64,7 @@ impl Reporting {
         self.admin.inventory.update(store, changes);
         self.admin
             .affected
-            .add(Affected::by(store, changes, &before.snapshot, compiled));
+            .add_compile(changes, &before.snapshot, compiled);
     }
 
     /// Shows the supervisor's status on the admin port.

@@ -122,9 +122,7 @@ fn connection_outage_ends_when_clients_stop_trying() {
         }
     }
 
-    let observed = gateway
-        .partial
-        .update_report(Affected::All, gateway.now + 1);
+    let observed = gateway.partial.observe(gateway.now + 1);
     let fails_after = |minutes: u64| {
         let outages = Outages::of(
             &observed.survey,

@@ -85,9 +85,9 @@ impl MergedDiagnostics {
         }
     }
 
-    /// Sets the diagnostics of watches, settings, ports and issuers. Returns whether they changed.
-    pub fn set_others(&mut self, others: Vec<Diagnostic>) -> bool {
-        self.replace(DiagnosticReporter::Others, others)
+    /// Sets the diagnostics of watches, settings, ports and issuers.
+    pub fn set_others(&mut self, others: Vec<Diagnostic>) {
+        self.replace(DiagnosticReporter::Others, others);
     }
 
     /// Merges the compiler's report, and logs all changes since the last call.
@@ -124,11 +124,11 @@ impl MergedDiagnostics {
         }
     }
 
-    /// Replaces the diagnostics of `reporter`. Returns whether they have changed.
-    fn replace(&mut self, reporter: DiagnosticReporter, found: Vec<Diagnostic>) -> bool {
+    /// Replaces the diagnostics of `reporter`.
+    fn replace(&mut self, reporter: DiagnosticReporter, found: Vec<Diagnostic>) {
         let before = self.by_reporter.get(&reporter).into_iter().flatten();
         if before.map(Arc::as_ref).eq(&found) {
-            return false;
+            return;
         }
 
         for old in self.by_reporter.remove(&reporter).unwrap_or_default() {
@@ -142,7 +142,6 @@ impl MergedDiagnostics {
         if !found.is_empty() {
             self.by_reporter.insert(reporter, found);
         }
-        true
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use portcullis_admin::monitor::affected::Affected;
 use portcullis_admin::monitor::configuration::Configuration;
 use portcullis_admin::view::View;
 use portcullis_base::diagnostics::{Diagnostic, DiagnosticSet};
@@ -30,12 +29,7 @@ impl Control {
         self.reporting.wrong_clock = self.config.clock.problem();
         let others = self.runtime_diagnostics();
         let reporting = &mut self.reporting;
-
-        // The result is `true` if the diagnostics from outside the compiler have changed.
-        if reporting.diagnostics.set_others(others) {
-            // These diagnostics do not say which hosts they affect.
-            reporting.admin.affected = Affected::All;
-        }
+        reporting.diagnostics.set_others(others);
         reporting.diagnostics.update(&self.config.compiled.report);
         let diagnostics = reporting.diagnostics.all().clone();
 
