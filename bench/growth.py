@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Measures how the costs of Portcullis grow: with the size of an input, with hosts that come and go, and with the number
-of hosts in a folder or a cluster. Exits with 1 if a limit is missed."""
+of changing routes, or of hosts in a folder or a cluster. Exits with 1 if a limit is missed."""
 
 import argparse
 import os
@@ -10,12 +10,12 @@ import sys
 
 from harness import system
 from harness.gateway import MAX_HOSTS
-from harness.growth import churn, hosts, inputs
+from harness.growth import churn, hosts, inputs, routes
 from harness.limits import Report
 from harness.system import BenchError
 
-PARTS = ["inputs", "churn", "cluster", "folder"]
-DEFAULT_HOSTS = {"churn": [100_000], "cluster": [10_000], "folder": [100, 10_000, 100_000]}
+PARTS = ["inputs", "churn", "routes", "cluster", "folder"]
+DEFAULT_HOSTS = {"churn": [100_000], "routes": [100, 5000], "cluster": [10_000], "folder": [100, 10_000, 100_000]}
 
 
 def parse_options() -> argparse.Namespace:
@@ -54,6 +54,9 @@ def main() -> None:
         for count in options.hosts or DEFAULT_HOSTS["churn"]:
             report.heading(f"{count:,} hosts that come and go")
             churn.measure(report, count)
+
+    if "routes" in options.parts:
+        routes.measure(report, options.hosts or DEFAULT_HOSTS["routes"])
 
     if "cluster" in options.parts:
         for count in options.hosts or DEFAULT_HOSTS["cluster"]:

@@ -127,7 +127,7 @@ def prepare(options: argparse.Namespace) -> list[Scenario]:
     require_open_files(MIN_OPEN_FILES, "the benchmark")
     scenarios = [fit_file_limit(scenario, options) for scenario in SCENARIOS if scenario.name in options.scenarios]
     for scenario in scenarios:
-        certificates.generate(scenario.site.hosts, scenario.site.rsa)
+        certificates.generate(scenario.site.hosts, scenario.site.key)
 
     resource.setrlimit(resource.RLIMIT_NOFILE, (system.OPEN_FILES, system.OPEN_FILES))
     os.sched_setaffinity(0, system.CORES[options.workers :] or system.CORES)

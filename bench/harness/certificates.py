@@ -6,11 +6,14 @@ import subprocess
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
+from typing import Literal
 
 from .objects import openssl
 from .system import SCRATCH, program
 
 RENEWALS = 40
+
+KeyType = Literal["p256", "p384", "rsa"]
 
 
 @dataclass(frozen=True)
@@ -25,11 +28,11 @@ class Certificate:
         return ssl.PEM_cert_to_DER_cert(pem + footer)
 
 
-def generated_folder(count: int, rsa: bool) -> Path:
-    folder = SCRATCH / "chains" / f"{'rsa' if rsa else 'ecdsa'}-{count}"
+def generated_folder(count: int, key: KeyType = "p256") -> Path:
+    folder = SCRATCH / "chains" / f"{key}-{count}"
     if not folder.exists():
         partial = folder.with_suffix(".partial")
-        options = {"folder": str(partial), "count": count, "rsa": rsa, "renewals": 0 if rsa else RENEWALS}
+        options = {"folder": str(partial), "count": count, "key": key, "renewals": RENEWALS if key == "p256" else 0}
         subprocess.run([program("loadgen"), json.dumps({"certificates": options})], check=True)
         partial.rename(folder)
     return folder
@@ -43,9 +46,9 @@ def find(folder: Path, pattern: str) -> tuple[Certificate, ...]:
 
 
 @cache
-def generate(count: int, rsa: bool = False) -> tuple[Certificate, ...]:
+def generate(count: int, key: KeyType = "p256") -> tuple[Certificate, ...]:
     """Certificates of the first `count` hosts."""
-    return find(generated_folder(count, rsa), "*.pem")
+    return find(generated_folder(count, key), "*.pem")
 
 
 def identity() -> Certificate:
@@ -55,12 +58,12 @@ def identity() -> Certificate:
 
 def root() -> Path:
     """The CA that verifies `identity()`."""
-    return generated_folder(1, rsa=False) / "root.crt"
+    return generated_folder(1) / "root.crt"
 
 
 def renewals(count: int) -> tuple[Certificate, ...]:
     """Successors for the first of `generate(count)`, from the same CA. Each has a new key."""
-    return find(generated_folder(count, rsa=False), "renewals/*/*.pem")
+    return find(generated_folder(count), "renewals/*/*.pem")
 
 
 def long_chain(folder: Path) -> Certificate:

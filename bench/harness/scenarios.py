@@ -39,7 +39,8 @@ PASSTHROUGH = Site(backend="tls")
 SCENARIOS = [
     Scenario("handshake", ["Handshake, µs"], cpu(Load("handshake"))),
     Scenario("mlkem", ["with ML-KEM, µs"], cpu(Load("handshake", key_exchange="mlkem")), requires="mlkem"),
-    Scenario("rsa", ["with RSA, µs"], cpu(Load("handshake")), Site(rsa=True)),
+    Scenario("p384", ["with P-384, µs"], cpu(Load("handshake")), Site(key="p384")),
+    Scenario("rsa", ["with RSA, µs"], cpu(Load("handshake")), Site(key="rsa")),
     Scenario("resumption", ["resumed, µs"], cpu(Load("handshake", key_exchange="resumed"))),
     Scenario(
         "hellos",
@@ -79,7 +80,7 @@ SCENARIOS = [
     ),
     Scenario("latency", [f"{measure.LATENCY_RATE:,} requests/s: p50, µs", "p99, µs", "p99.9, µs"], measure.latency),
     Scenario("storm", ["Storm: p99 of another client, ms", "handshakes, 1,000/s"], measure.storm, slow=True),
-    Scenario("storm-rsa", ["with RSA: p99, ms", "handshakes, 1,000/s"], measure.storm, Site(rsa=True), slow=True),
+    Scenario("storm-rsa", ["with RSA: p99, ms", "handshakes, 1,000/s"], measure.storm, Site(key="rsa"), slow=True),
     Scenario("idle", [f"{measure.IDLE_CONNECTIONS:,} idle, KiB each", "busy one p99, µs"], measure.idle, slow=True),
     Scenario(
         "hosts",

@@ -85,6 +85,15 @@ def memory_kib(pids: list[int]) -> int:
     return total
 
 
+def private_kib(pids: list[int]) -> int:
+    """Anonymous memory, which leaves out the program's file."""
+    total = 0
+    for pid in pids:
+        with suppress(OSError):
+            total += sum(map(int, re.findall(r"RssAnon:\s+(\d+)", Path(f"/proc/{pid}/status").read_text())))
+    return total
+
+
 def peak_kib(pids: list[int]) -> int:
     """The highest resident memory that one of the processes has had."""
     peaks = [0]

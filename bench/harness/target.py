@@ -28,7 +28,7 @@ class Site:
 
     hosts: int = 1
     changing: int = 0  # hosts whose routes change at run time
-    rsa: bool = False
+    key: certificates.KeyType = "p256"
     backend: Literal["http", "grpc", "tls"] = "http"  # "tls" is pass-through
     endpoints: int = 1
     http3: bool = False
@@ -69,7 +69,7 @@ class Target(ABC):
         self.backend_ips = ENDPOINTS[: site.endpoints]
         self.endpoints = [f"{ip}:{backend_port}" for ip in self.backend_ips]
         self.certificates = (
-            [site.certificate] if site.certificate else list(certificates.generate(site.hosts, site.rsa))
+            [site.certificate] if site.certificate else list(certificates.generate(site.hosts, site.key))
         )
         # The first host gets the load.
         self.changing_hosts = [certificate.host for certificate in self.certificates[1 : 1 + site.changing]]

@@ -40,6 +40,18 @@ def ingress_class(name: str, controller: str = "portcullis.dev/ingress-controlle
     return unscoped("networking.k8s.io/v1", "IngressClass", name, spec={"controller": controller})
 
 
+def edge_with_class() -> list[Json]:
+    """The Gateway `edge`, which admits routes and ListenerSets from all namespaces."""
+    everyone = {"namespaces": {"from": "All"}}
+    listener = {"name": "http", "protocol": "HTTP", "port": 80, "allowedRoutes": everyone}
+    edge = {"gatewayClassName": "portcullis", "allowedListeners": everyone, "listeners": [listener]}
+    controller = {"controllerName": "portcullis.dev/gateway-controller"}
+    return [
+        unscoped(GATEWAY_API, "GatewayClass", "portcullis", spec=controller),
+        in_namespace(namespace_of(0), manifest(GATEWAY_API, "Gateway", "edge", spec=edge)),
+    ]
+
+
 @dataclass(frozen=True)
 class Sites:
     """Each site has a Secret, and an Ingress or a ListenerSet with an HTTPRoute."""
@@ -61,15 +73,7 @@ class Sites:
     def classes(self) -> list[Json]:
         if self.api == "ingress":
             return [ingress_class("portcullis")]
-
-        everyone = {"namespaces": {"from": "All"}}
-        listener = {"name": "http", "protocol": "HTTP", "port": 80, "allowedRoutes": everyone}
-        edge = {"gatewayClassName": "portcullis", "allowedListeners": everyone, "listeners": [listener]}
-        controller = {"controllerName": "portcullis.dev/gateway-controller"}
-        return [
-            unscoped(GATEWAY_API, "GatewayClass", "portcullis", spec=controller),
-            in_namespace(namespace_of(0), manifest(GATEWAY_API, "Gateway", "edge", spec=edge)),
-        ]
+        return edge_with_class()
 
     def manifests(self, indices: Iterable[int]) -> Iterator[Json]:
         for index in indices:

@@ -14,9 +14,17 @@ use rcgen::{
 pub struct Options {
     folder: PathBuf,
     count: usize,
-    rsa: bool,
+    key: KeyType,
     /// Further certificates for the first host, from the same CA.
     renewals: usize,
+}
+
+#[derive(serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum KeyType {
+    P256,
+    P384,
+    Rsa,
 }
 
 pub fn hostname(index: usize) -> String {
@@ -26,10 +34,10 @@ pub fn hostname(index: usize) -> String {
 /// Writes `HOST.crt` (the chain), `HOST.key` and `HOST.pem` (both) for each host, and the same
 /// files in `renewals/N` for each renewal. `root.crt` verifies them all.
 pub fn generate(options: &Options) -> Result<()> {
-    let algorithm = if options.rsa {
-        &rcgen::PKCS_RSA_SHA256
-    } else {
-        &rcgen::PKCS_ECDSA_P256_SHA256
+    let algorithm = match options.key {
+        KeyType::P256 => &rcgen::PKCS_ECDSA_P256_SHA256,
+        KeyType::P384 => &rcgen::PKCS_ECDSA_P384_SHA384,
+        KeyType::Rsa => &rcgen::PKCS_RSA_SHA256,
     };
     let root =
         CertifiedIssuer::self_signed(authority("Bench Root"), KeyPair::generate_for(algorithm)?)?;
