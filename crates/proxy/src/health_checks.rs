@@ -189,7 +189,7 @@ pub async fn run(
 
     let mut running = HashMap::new();
     loop {
-        running = update_checks(shared.load().clusters.0.values(), running, &checker);
+        running = update_checks(shared.load().checked_clusters.0.values(), running, &checker);
         if !running.is_empty() {
             checker.clients.replace(CheckClients::new(&shared.load()));
         }

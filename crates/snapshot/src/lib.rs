@@ -76,6 +76,8 @@ pub struct Snapshot {
     pub has_logins: bool,
     pub reserved_fields: ReservedFields,
     pub clusters: ClusterMap,
+    /// Those of `clusters` that have a health check.
+    pub checked_clusters: ClusterMap,
     pub streams: Arc<Layer4Services>,
     /// The addresses at which clients reach the gateway through a Service or a load balancer.
     pub published: Arc<[IpAddr]>,
@@ -141,6 +143,7 @@ impl Snapshot {
             has_logins: false,
             reserved_fields: ReservedFields::default(),
             clusters: ClusterMap::default(),
+            checked_clusters: ClusterMap::default(),
             streams: Arc::default(),
             published: Arc::default(),
             traces: SharedMap::default(),

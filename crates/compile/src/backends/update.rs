@@ -60,10 +60,17 @@ fn update_cluster(input: PhaseInput<'_>, key: &ClusterKey, out: &mut PhaseOutput
     }
 
     let after = clusters::compile_cluster(store, input.classes, settings, key, before.as_ref());
-    if !same(&before, &after) {
-        match after {
-            Some(after) => clusters.insert(after.key.clone(), after),
-            None => clusters.remove(key),
-        };
+    if same(&before, &after) {
+        return;
     }
+
+    let checked = &mut out.snapshot.checked_clusters.0;
+    match after.as_ref().filter(|after| after.check.is_some()) {
+        Some(after) => checked.insert(after.key.clone(), after.clone()),
+        None => checked.remove(key),
+    };
+    match after {
+        Some(after) => clusters.insert(after.key.clone(), after),
+        None => clusters.remove(key),
+    };
 }

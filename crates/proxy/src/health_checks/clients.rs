@@ -43,7 +43,7 @@ impl CheckClients {
         }
 
         let mut all = HashMap::new();
-        for (key, cluster) in snapshot.clusters.0.iter() {
+        for (key, cluster) in snapshot.checked_clusters.0.iter() {
             let Some(check) = &cluster.check else {
                 continue;
             };

@@ -52,7 +52,7 @@ impl DecodeObject for EndpointSlice {
     /// Accepts all IP addresses. `compile` checks whether they are allowed, which depends on the
     /// source.
     fn decode(
-        metadata: Metadata,
+        mut metadata: Metadata,
         object: &Field<'_>,
         diagnostics: &mut Diagnostics,
     ) -> Option<Self> {
@@ -68,6 +68,10 @@ impl DecodeObject for EndpointSlice {
         if service.is_none() {
             diagnostics.ignored(object, Reason::NoService, NO_SERVICE);
         }
+
+        // Nothing else reads these, and they would take more memory than the rest of a small slice.
+        metadata.labels.clear();
+        metadata.annotations.clear();
 
         let ports = object.list_of("ports", diagnostics, EndpointPort::decode);
         let endpoints = object.list_of("endpoints", diagnostics, SliceEndpoint::decode);
