@@ -107,9 +107,11 @@ impl HealthReport {
         hosts.extend(wider.into_iter().filter(|host| self.find(host).is_some()));
 
         if !objects.is_empty() {
-            let changed: HashSet<_> = objects.iter().map(hash_of).collect();
+            let mut changed: Vec<_> = objects.iter().map(hash_of).collect();
+            changed.sort_unstable();
+            let is_changed = |object| changed.binary_search(object).is_ok();
             for verdict in &self.verdicts {
-                if verdict.dependencies.iter().any(|it| changed.contains(it)) {
+                if verdict.dependencies.iter().any(is_changed) {
                     hosts.insert(verdict.host.pattern.clone());
                 }
             }

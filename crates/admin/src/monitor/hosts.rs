@@ -167,8 +167,9 @@ pub(super) fn served_hosts_among(snapshot: &Snapshot, wanted: &HostSelection) ->
         served
     };
     let mut all = HostList {
-        sorted: ingress_hosts.into_iter().map(from_ingress).collect(),
-        added: BTreeMap::new(),
+        of_ingresses: ingress_hosts.len(),
+        hosts: ingress_hosts.into_iter().map(from_ingress).collect(),
+        added: HashMap::default(),
     };
     for (key, site) in &snapshot.gateways.0 {
         let HostSelection::Hosts(hosts) = wanted else {
@@ -194,10 +195,8 @@ pub(super) fn served_hosts_among(snapshot: &Snapshot, wanted: &HostSelection) ->
         }
     }
 
-    let HostList { mut sorted, added } = all;
-    sorted.extend(added.into_values());
-    sorted.sort_unstable_by(|a, b| a.pattern.cmp(&b.pattern));
-    sorted
+    all.hosts.sort_unstable_by(|a, b| a.pattern.cmp(&b.pattern));
+    all.hosts
 }
 
 /// Returns the `wanted` hosts that should work, sorted: the served ones, and those that a mistake
@@ -265,11 +264,12 @@ pub(super) fn deleted_hosts<'a>(
     deleted
 }
 
-/// The sorted Ingress hosts, and the hosts that Gateways add. One map for all hosts would take
-/// twice the memory.
+/// The sorted hosts of Ingresses, followed by those that Gateways add.
 struct HostList {
-    sorted: Vec<ServedHost>,
-    added: BTreeMap<HostPattern, ServedHost>,
+    hosts: Vec<ServedHost>,
+    of_ingresses: usize,
+    /// The positions of the added hosts.
+    added: HashMap<HostPattern, usize>,
 }
 
 impl HostList {
@@ -371,16 +371,15 @@ impl HostList {
     }
 
     fn entry(&mut self, pattern: &HostPattern) -> &mut ServedHost {
-        let position = self
-            .sorted
-            .binary_search_by(|host| host.pattern.cmp(pattern))
-            .ok();
-        let known = position.and_then(|position| self.sorted.get_mut(position));
-        known.unwrap_or_else(|| {
-            self.added
-                .entry(pattern.clone())
-                .or_insert_with(|| ServedHost::new(pattern))
-        })
+        let sorted = &self.hosts[..self.of_ingresses];
+        let known = sorted.binary_search_by(|host| host.pattern.cmp(pattern));
+        let position = known.unwrap_or_else(|_| {
+            *self.added.entry(pattern.clone()).or_insert_with(|| {
+                self.hosts.push(ServedHost::new(pattern));
+                self.hosts.len() - 1
+            })
+        });
+        &mut self.hosts[position]
     }
 }
 

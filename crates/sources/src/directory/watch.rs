@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use notify::event::{AccessKind, AccessMode, CreateKind, ModifyKind, RenameMode};
-use notify::{ErrorKind, Event, EventKind, RecursiveMode};
+use notify::{ErrorKind, Event, EventKind, EventKindMask, RecommendedWatcher, RecursiveMode};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -153,7 +153,11 @@ impl FolderWatcher {
     /// The limit for inotify instances (sysctl `fs.inotify.max_user_instances`) or for open files
     /// is reached.
     pub fn new(inbox: Arc<Inbox>) -> Result<Self, WatchError> {
-        let watcher = notify::recommended_watcher(move |event| inbox.put(event))?;
+        // Otherwise each of our own reads would wake the watcher's thread.
+        let changes = EventKindMask::CORE | EventKindMask::ACCESS_CLOSE;
+        let config = notify::Config::default().with_event_kinds(changes);
+        let watcher =
+            <RecommendedWatcher as notify::Watcher>::new(move |event| inbox.put(event), config)?;
         Ok(Self::from(Box::new(watcher)))
     }
 
