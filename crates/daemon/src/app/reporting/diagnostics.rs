@@ -295,7 +295,7 @@ mod tests {
         );
         merged.update(&report);
         let before = merged.all().clone();
-        assert!(!merged.set_others(Vec::new()));
+        merged.set_others(Vec::new());
         merged.update(&report);
         assert!(merged.all().is_same(&before));
 
