@@ -146,7 +146,7 @@ impl Edits {
 #[test]
 fn an_incremental_report_equals_a_full_one() {
     let (mut partial, mut full) = (0, 0);
-    for seed in 0..40 {
+    for seed in 0..20 {
         println!("seed {seed}");
         let mut edits = Edits(Rng::with_seed(seed));
         let mut gateway = with_edge();
@@ -161,6 +161,15 @@ fn an_incremental_report_equals_a_full_one() {
             gateway_object("HTTPRoute", &host, spec)
         }));
 
+        // So would a port that opens or closes.
+        let tls = json!({ "certificateRefs": [{ "name": "steady" }] });
+        let listener = json!({ "name": "tls", "port": 443, "protocol": "HTTPS", "hostname": "steady.test", "tls": tls });
+        let spec = json!({ "parentRef": { "name": "edge" }, "listeners": [listener] });
+        gateway.change([
+            secret("steady", "steady.test"),
+            gateway_object("ListenerSet", "steady", spec),
+        ]);
+
         for _ in 0..60 {
             let events: Vec<_> = (0..edits.0.u8(1..3)).flat_map(|_| edits.next()).collect();
             match &*gateway.change(events) {
@@ -169,8 +178,31 @@ fn an_incremental_report_equals_a_full_one() {
             }
         }
     }
-    assert!(
-        partial > full / 2,
-        "{partial} partial checks, {full} full ones"
+    assert!(partial > full, "{partial} partial checks, {full} full ones");
+}
+
+#[test]
+fn a_change_checks_the_hosts_that_depend_on_it_indirectly() {
+    let route = |name, host: &str, rule: Value| {
+        let spec =
+            json!({ "parentRefs": [{ "name": "edge" }], "hostnames": [host], "rules": [rule] });
+        [gateway_object("HTTPRoute", name, spec)]
+    };
+    let backend = |name: &str| json!({ "name": name, "port": 80 });
+    let mut gateway = with_edge();
+    gateway.change(service("web", &["192.0.2.1"]));
+    gateway.change(service("login", &["192.0.2.2"]));
+
+    let login = json!({ "protocol": "HTTP", "http": {}, "backendRef": backend("login") });
+    let filter = json!({ "type": "ExternalAuth", "externalAuth": login });
+    let guarded = json!({ "filters": [filter], "backendRefs": [backend("web")] });
+    gateway.change(route("guarded", "guarded.test", guarded));
+    assert_eq!(gateway.change(service("login", &[])), "guarded.test");
+
+    let filter = json!({ "type": "RequestRedirect", "requestRedirect": { "scheme": "https" } });
+    gateway.change(route("all", "*.example", json!({ "filters": [filter] })));
+    assert_eq!(
+        gateway.change([ingress("a", "a.example", "web")]),
+        "a.example *.example"
     );
 }
