@@ -20,7 +20,7 @@ const PINS: [(&str, &str, &str); 19] = [
     (
         "Gateway API",
         "e2e/gatewayapi/go.mod",
-        "=> sigs.k8s.io/gateway-api v",
+        "sigs.k8s.io/gateway-api v",
     ),
     ("Helm", "e2e/tools/helm/go.mod", "helm.sh/helm/v4 v"),
     ("Helm", ".ci/run", "kubernetes-helm="),
