@@ -1,5 +1,5 @@
 apiVersion: gateway.networking.k8s.io/v1
-date: "2026-12-27T06:19:54Z"
+date: "2027-01-10T13:17:34Z"
 gatewayAPIChannel: experimental
 gatewayAPIVersion: v1.7.1
 implementation:
@@ -8,7 +8,7 @@ implementation:
   organization: portcullis
   project: portcullis
   url: https://portcullis.invalid
-  version: v0.1.0
+  version: v0.8.0
 kind: ConformanceReport
 mode: address-list
 profiles:
@@ -86,7 +86,7 @@ profiles:
     result: success
     statistics:
       Failed: 0
-      Passed: 62
+      Passed: 63
       Skipped: 0
     supportedFeatures:
     - BackendTLSPolicy
