@@ -162,9 +162,9 @@ const POD: Shape = document!(Ignore, SELECTED_METADATA:
 
 #[rustfmt::skip]
 const CONTAINER: &[&str] = &[
-    "args", "command", "env", "envFrom", "image", "imagePullPolicy", "lifecycle", "livenessProbe",
-    "name", "ports", "readinessProbe", "resizePolicy", "resources", "restartPolicy",
-    "restartPolicyRules", "securityContext", "startupProbe", "stdin", "stdinOnce",
+    "args", "command", "env", "envFrom", "hostCgroupNamespace", "image", "imagePullPolicy",
+    "lifecycle", "livenessProbe", "name", "ports", "readinessProbe", "resizePolicy", "resources",
+    "restartPolicy", "restartPolicyRules", "securityContext", "startupProbe", "stdin", "stdinOnce",
     "terminationMessagePath", "terminationMessagePolicy", "tty", "volumeDevices", "volumeMounts",
     "workingDir",
 ];
@@ -174,17 +174,18 @@ const POD_SPEC: &[&str] = &[
     "activeDeadlineSeconds", "affinity", "automountServiceAccountToken", "dnsConfig", "dnsPolicy",
     "enableServiceLinks", "ephemeralContainers", "evictionResponders", "hostAliases", "hostIPC",
     "hostPID", "hostUsers", "hostname", "hostnameOverride", "imagePullSecrets", "initContainers",
-    "nodeSelector", "os", "overhead", "preemptionPolicy", "priority", "priorityClassName",
-    "readinessGates", "resourceClaims", "resources", "restartPolicy", "runtimeClassName",
-    "schedulerName", "schedulingGates", "schedulingGroup", "securityContext", "serviceAccount",
-    "setHostnameAsFQDN", "shareProcessNamespace", "subdomain", "terminationGracePeriodSeconds",
-    "tolerations", "topologySpreadConstraints", "volumes",
+    "nodeSelector", "os", "overhead", "podNetwork", "preemptionPolicy", "priority",
+    "priorityClassName", "readinessGates", "resourceClaims", "resources", "restartPolicy",
+    "runtimeClassName", "schedulerName", "schedulingGates", "schedulingGroup", "securityContext",
+    "serviceAccount", "setHostnameAsFQDN", "shareProcessNamespace", "subdomain",
+    "terminationGracePeriodSeconds", "tolerations", "topologySpreadConstraints", "volumes",
 ];
 
 #[rustfmt::skip]
 const POD_STATUS: &[&str] = &[
     "allocatedResources", "conditions", "containerStatuses", "ephemeralContainerStatuses",
-    "extendedResourceClaimStatus", "hostIP", "hostIPs", "initContainerStatuses", "message",
-    "nodeAllocatableResourceClaimStatuses", "nominatedNodeName", "observedGeneration", "qosClass",
-    "reason", "resize", "resourceClaimStatuses", "resources", "startTime", "volumeHealth",
+    "extendedResourceClaimStatus", "extraNodeAllocatableResources", "hostIP", "hostIPs",
+    "initContainerStatuses", "message", "nodeAllocatableResourceClaimStatuses", "nominatedNodeName",
+    "observedGeneration", "qosClass", "reason", "resize", "resourceClaimStatuses", "resources",
+    "startTime", "volumeHealth", "volumeStatuses",
 ];
