@@ -56,7 +56,7 @@ impl ProxyHttp for RoundRobin {
         _: &mut (),
     ) -> pingora_core::Result<Box<HttpPeer>> {
         let index = self.next.fetch_add(1, Ordering::Relaxed) % self.endpoints.len();
-        let mut peer = Box::new(HttpPeer::new(self.endpoints[index], false, String::new()));
+        let mut peer = Box::new(HttpPeer::new(self.endpoints[index], false, String::new())?);
         if self.grpc {
             peer.options.set_http_version(2, 2);
             peer.options.max_h2_streams = 100;
