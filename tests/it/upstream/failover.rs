@@ -8,6 +8,7 @@ mod app;
 
 use std::thread;
 
+use portcullis_testing::eventually;
 use serde_json::json;
 
 use self::app::{App, BUG, Failure};
@@ -215,6 +216,12 @@ fn no_failure_loses_or_repeats_more_than_it_must() {
         let mut mistakes = Vec::new();
         if cell.failure == Failure::CrashesOnOneUrl {
             mistakes.extend(cell.judge(&gateway, "GET", BUG));
+
+            // If the gateway has not seen the port closed, the last delivery comes at the end of the
+            // wait. A site's requests share that wait, so none is left for the next restart.
+            if (cell.layout, cell.kind) == (Layout::Alone, Kind::Site) {
+                eventually("the restart", || cell.failing.is_listening());
+            }
         }
         mistakes.extend(cell.visit(&gateway, 0));
         mistakes

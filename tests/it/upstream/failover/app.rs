@@ -64,6 +64,10 @@ impl App {
         state.paths.iter().filter(|seen| *seen == path).count()
     }
 
+    pub fn is_listening(&self) -> bool {
+        self.state.lock().unwrap().listener.is_some()
+    }
+
     fn failure(&self) -> Option<Failure> {
         self.state.lock().unwrap().failure
     }
