@@ -76,22 +76,23 @@ def cpu_seconds(pids: list[int]) -> float:
     return total
 
 
-def memory_kib(pids: list[int]) -> int:
-    """Proportional set size, which counts shared pages once."""
+def sum_of_field(pids: list[int], file: str, field: str) -> int:
+    """Adds up a field of a file in /proc, and skips processes that have ended."""
     total = 0
     for pid in pids:
         with suppress(OSError):
-            total += sum(map(int, re.findall(r"\nPss: +(\d+)", Path(f"/proc/{pid}/smaps_rollup").read_text())))
+            total += sum(map(int, re.findall(rf"\n{field}:\s+(\d+)", Path(f"/proc/{pid}/{file}").read_text())))
     return total
+
+
+def memory_kib(pids: list[int]) -> int:
+    """Proportional set size, which counts shared pages once."""
+    return sum_of_field(pids, "smaps_rollup", "Pss")
 
 
 def private_kib(pids: list[int]) -> int:
     """Anonymous memory, which leaves out the program's file."""
-    total = 0
-    for pid in pids:
-        with suppress(OSError):
-            total += sum(map(int, re.findall(r"RssAnon:\s+(\d+)", Path(f"/proc/{pid}/status").read_text())))
-    return total
+    return sum_of_field(pids, "status", "RssAnon")
 
 
 def peak_kib(pids: list[int]) -> int:

@@ -602,6 +602,8 @@ impl HostVerdict {
             .collect()
     }
 
+    /// Returns the host's own objects, and the Services that authenticate for its routes or stand by
+    /// for them, because their endpoints also decide whether the host works.
     fn find_dependencies(&self, configuration: &Configuration) -> SmallVec<ObjectHash, 4> {
         let mut objects = self.objects(configuration);
         for served in &self.host.routes {

@@ -64,6 +64,7 @@ fn update_cluster(input: PhaseInput<'_>, key: &ClusterKey, out: &mut PhaseOutput
         return;
     }
 
+    // With this index, the health checker need not visit all clusters after each change.
     let checked = &mut out.snapshot.checked_clusters.0;
     match after.as_ref().filter(|after| after.check.is_some()) {
         Some(after) => checked.insert(after.key.clone(), after.clone()),
